@@ -40,13 +40,30 @@ func (n *Node) oldCopy() obstacle {
 		}
 		why = "another member had entries of the pool's log that this host lacks"
 	}
+	t := n.firstOldCopy()
+	if t == nil {
+		return obstacle{}
+	}
+	return obstacle{Code: model.CodeOldCopy, Why: fmt.Sprintf("%s; its copy of VM %d may be older than what the others acknowledged since "+
+		"generation %v, the newest that it knows; bring another member back, or, if what is missing may be lost, force the start of the VM from this copy and declare the other one dead while that waits", why, t.ID(), t.Config().Gen)}
+}
+
+// firstOldCopy returns the first VM whose copy here may be old, and whose start nobody has forced, or nil.
+func (n *Node) firstOldCopy() *tenant {
 	for _, t := range n.vms {
 		if n.mayBeOld(t) && n.forcedStart(t.ID()) == nil {
-			return obstacle{Code: model.CodeOldCopy, Why: fmt.Sprintf("%s; its copy of VM %d may be older than what the others acknowledged since "+
-				"generation %v, the newest that it knows; bring another member back, or, if what is missing may be lost, force the start of the VM from this copy and declare the other one dead while that waits", why, t.ID(), t.Config().Gen)}
+			return t
 		}
 	}
-	return obstacle{}
+	return nil
+}
+
+// OldCopyOf returns the VM that a refusal with model.CodeOldCopy is about, or 0.
+func (n *Node) OldCopyOf() model.VMID {
+	if t := n.firstOldCopy(); t != nil {
+		return t.ID()
+	}
+	return 0
 }
 
 // forcedStart returns the waiting command to start a VM from the copy here, or nil.

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"holdfast/engine/model"
 	"holdfast/engine/planted"
@@ -130,7 +129,11 @@ func refusal(reasons []string) error {
 	if len(reasons) == 0 {
 		return NoPlaceError{"there is no host to choose from"}
 	}
-	return NoPlaceError{strings.Join(reasons, "; ")}
+	text := reasons[0]
+	for _, why := range reasons[1:] {
+		text += "; " + why
+	}
+	return NoPlaceError{text}
 }
 
 // candidates returns the hosts that can be a home that may be decided already.

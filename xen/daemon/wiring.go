@@ -202,7 +202,7 @@ func (p *parts) openManagement(cfg *Config) {
 	p.inventory = inventory.New(inventory.Config{
 		Node: p.node, Events: p.events, Cluster: p.cluster, Guests: p.guests, Volumes: p.volumes,
 		Shared: p.shared, Toolstack: p.toolstack, Hypervisor: cfg.Hypervisor, Screener: p.can.Screener, CPUMeter: p.can.CPUMeter,
-		Immovable: cfg.Hooks.Immovable,
+		Lister: p.can.Lister, Immovable: cfg.Hooks.Immovable,
 	})
 	p.copies = copies.New(copies.Config{Node: p.node, Cluster: p.cluster, Guests: p.guests, Volumes: p.volumes})
 	p.overrides = overrides.New(overrides.Config{Node: p.node, Events: p.events, Cluster: p.cluster, State: cfg.State})

@@ -164,7 +164,7 @@ func (o *ordering) configure(ctx context.Context, change *v1.Configure, confirm 
 	r := &v1.DoRequest{Order: &v1.DoRequest_Configure{Configure: change}}
 	answer, err := o.give(ctx, r)
 	if err == nil && answer.Code == "NOT_CONFIRMED" {
-		consequence, _, _ := strings.Cut(answer.Text, " Confirm with")
+		consequence := cmp.Or(answer.Impact, answer.Text) // an earlier release has only the text
 		if r.Confirm, err = o.confirm(ctx, change.Vm, confirm, consequence); err != nil {
 			return err
 		}

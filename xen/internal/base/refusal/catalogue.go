@@ -41,3 +41,14 @@ var (
 	NotConfirmed    = define("NOT_CONFIRMED", "The change removes a disk, as `impact` describes, and has to be confirmed.")
 	OtherHost       = define("OTHER_HOST", "The command has to be sent to the host in `member`.")
 )
+
+// The codes that only the records of operations have.
+var _ = []*Kind{
+	define("STARTING", "The operation waits for a VM or member to start.").temporary(),
+	define("STOPPING", "The operation waits for a VM or host to shut down.").temporary(),
+	define("MOVING", "The operation waits for a VM or a copy to move.").temporary(),
+	define("UNCONFIRMED", "The member that follows the operation cannot confirm its effect yet.").temporary(),
+	define("CANNOT_LEAVE", "The member cannot hand over all its copies. Its to-do says why."),
+	define("SUPERSEDED", "A later command has taken the operation back."),
+	define("CANCELLED", "The operation was cancelled."),
+}

@@ -63,13 +63,20 @@ func Named(n *node.Node, text string) string {
 	})
 }
 
-// Sentence turns a reason into a sentence for operators. An error of the pool begins with what was proposed, which they already know.
-// It is for the loop.
-func Sentence(n *node.Node, why string) string {
+// Sentence turns a reason into a sentence for operators. It is for the loop.
+func Sentence(n *node.Node, why string) string { return NamedSentence(Named(n, WithoutProposal(why))) }
+
+// WithoutProposal shortens an error of the pool, which begins with what was proposed. Operators already know that.
+func WithoutProposal(why string) string {
 	if _, rest, found := strings.Cut(why, " by member "); found {
 		_, why, _ = strings.Cut(rest, ": ")
 	}
-	if why = Named(n, why); why == "" {
+	return why
+}
+
+// NamedSentence is Sentence for a reason that has names already.
+func NamedSentence(why string) string {
+	if why == "" {
 		return "The pool does not allow it."
 	}
 	return strings.ToUpper(why[:1]) + strings.TrimSuffix(why[1:], ".") + "."

@@ -51,7 +51,10 @@ var (
 
 // To-dos about the copies of disks.
 var (
-	CopyUnusable   = define("COPY_UNUSABLE", "The copy of {vm} on {member} cannot be used.")
+	CopyUnusable       = define("COPY_UNUSABLE", "The copy of {vm} on {member} cannot be used, for a reason that has no code of its own.")
+	DeviceUnrecognized = define("DEVICE_UNRECOGNIZED", "A device of {vm} on {member} is missing, or is not the one that was claimed.").
+				resolvedBy("claim {vm} DEVICE --on {member}")
+	StaleWhileOff  = define("STALE_WHILE_OFF", "{vm} is off, and its copy on {member} may be out of date.").resolvedBy("start {vm}")
 	CorruptSectors = define("CORRUPT_SECTORS", "Some sectors of {vm} cannot be read on {member}.")
 	DiskChanged    = define("DISK_CHANGED", "The disk of {vm} on {member} was changed from dom0.").resolvedBy("keep-copy {vm} --on HOST")
 	SplitBrain     = define("SPLIT_BRAIN", "The copy of {vm} on {member} has writes that the current copy lacks.").resolvedBy("discard-copy {vm} --on {member}")

@@ -149,6 +149,7 @@ func (w *view) status() *v1.StatusResponse {
 	}
 	w.addSettings(s)
 	addCostAdvice(s)
+	w.addUnprotected(s)
 	w.addPolicies(s)
 	w.addRecoveryCopies(s)
 	w.addAlarms(s)

@@ -90,11 +90,15 @@ func (w *view) memberToDo(m *v1.Member) (items []todo.Item) {
 			items = append(items, todo.LinkDown.Item("", m.Name, text))
 		}
 	}
-	broken := w.cfg.Inventory.Broken(id)
+	broken, causes := w.cfg.Inventory.Broken(id), w.cfg.Inventory.BrokenToDo(id)
 	for _, vm := range slices.Sorted(maps.Keys(broken)) {
 		text := fmt.Sprintf("the copy of %s on %s cannot be used: %s. Resync starts automatically once that is repaired.",
 			vm, m.Name, broken[vm])
-		items = append(items, todo.CopyUnusable.Item(vm, m.Name, text))
+		item := todo.CopyUnusable.Item(vm, m.Name, text)
+		if cause, known := causes[vm]; known {
+			item.Code, item.Command = cause.Code, cause.Command
+		}
+		items = append(items, item)
 	}
 	corrupt := w.cfg.Inventory.Corrupt(id)
 	for _, vm := range slices.Sorted(maps.Keys(corrupt)) {

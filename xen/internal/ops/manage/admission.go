@@ -119,7 +119,11 @@ func (m *admission) admitNew(p *plan, r request, s survey, spec *guestconfig.Spe
 	others := m.node.Pool().Members().Hosts.Without(self)
 	if named != "" {
 		second := m.node.FindMember(named)
-		if second == model.NoNode {
+		if second == self {
+			text := fmt.Sprintf("The first copy of %s is on %s, so --second has to name another host.", p.vm, named)
+			return refuse(model.CodeInvalid, text, "").about(p.vm, named)
+		}
+		if !others.Has(second) {
 			return m.unknownMember("host "+named, named, m.node.Pool().Members().Hosts)
 		}
 		others, p.order.Homes = model.Nodes(second), model.Nodes(self, second)

@@ -13,6 +13,7 @@ import (
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/disk"
 	"holdfast/xen/internal/archive"
+	"holdfast/xen/internal/base/refusal"
 	"holdfast/xen/internal/base/snapshot"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/pool/backup"
@@ -60,7 +61,7 @@ func (m *backupCommands) planBackup(r request) (*plan, error) {
 	case c.Off && !disks.Closed():
 		return nil, refuse(model.CodeBusy, p.vm+" is still shutting down.", "")
 	case c.Off && disks.Offline().Changed:
-		return nil, refuseAs(codeDiskChanged, m.cfg.Status.DescribeChangedDisk(&c, model.Nodes(self)), "")
+		return nil, refuseAs(refusal.DiskChanged, m.cfg.Status.DescribeChangedDisk(&c, model.Nodes(self)), "")
 	case !c.Off && (!m.node.Runs(c.VM) || m.cfg.Guests.Get(c.VM).State().Domain == nil):
 		return nil, refuse(model.CodeNotHere, p.vm+" is neither running nor switched off.", "holdfast status")
 	}

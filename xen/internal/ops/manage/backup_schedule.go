@@ -13,6 +13,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/base/refusal"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/core/node"
 	"holdfast/xen/internal/pool/backup"
@@ -21,7 +22,7 @@ import (
 )
 
 // passing are the refusals of a backup that end by themselves.
-var passing = []string{codeName(model.CodeBusy), codeName(model.CodeNotHere), codeName(model.CodeNoMajority), codeName(model.CodeUnknownVM), codeOtherHost}
+var passing = []string{codeName(model.CodeBusy), codeName(model.CodeNotHere), codeName(model.CodeNoMajority), codeName(model.CodeUnknownVM), refusal.OtherHost.Code}
 
 // WriteBackup is backup.Config.Write.
 func (m *Manager) WriteBackup(ctx context.Context, vm string, to io.Writer, progress func(percent uint32)) (instant time.Time, err error) {

@@ -52,7 +52,7 @@ func (m *admission) admitByRules(p *plan, s survey, level model.Level, second mo
 		err = view.Admit(c.VM, level, c.Primary, second)
 	}
 	if err != nil {
-		return m.noPlace(err.Error(), proposal)
+		return m.noPlace(c.VM, "there is "+err.Error(), proposal)
 	}
 	if !c.Homes.Has(second) || c.Level == model.LevelNone {
 		m.reserve(p, proposal)
@@ -83,7 +83,7 @@ func (m *admission) placeNew(p *plan, s survey, spec *guestconfig.Spec, choices 
 			return second, nil
 		}
 	}
-	refusal := m.noPlace(err.Error(), proposal)
+	refusal := m.noPlace(proposal.VM, "there is "+err.Error(), proposal)
 	anywhere := policy.Request{VM: p.order.VM, Level: p.order.Level, Primary: self, Among: view.Hosts, Named: true}
 	if _, other, err := view.Place(anywhere); err == nil && p.order.Homes.Empty() && (among.Has(other) || !m.heard().Has(other)) {
 		refusal.answer.Text += fmt.Sprintf(" The pool chooses no host that is down or far away, but accepts one that you name: --second %s.",
@@ -106,7 +106,7 @@ func (m *admission) admitMemory(id model.VMID, spec *guestconfig.Spec) error {
 	if len(reasons) == 0 {
 		return nil
 	}
-	return m.noPlace("There is not enough memory: "+strings.Join(reasons, "; "), proposal)
+	return m.noPlace(id, "There is not enough memory: "+strings.Join(reasons, "; "), proposal)
 }
 
 // requireGroupLevel refuses another level than that of the VM's group.
@@ -146,7 +146,7 @@ func (m *admission) answerPlace(q *v1.Place, level model.Level, hosts survey) er
 	view := m.cfg.Placement.View(proposal)
 	primary, second, err := view.Place(policy.Request{VM: proposal.VM, Level: level, Among: m.heard()})
 	if err != nil {
-		return m.noPlace(err.Error(), proposal)
+		return m.noPlace(proposal.VM, "there is "+err.Error(), proposal)
 	}
 	at := &v1.Placement{RunsOn: m.node.MemberName(primary), OtherCopy: m.node.MemberName(second)}
 	text := fmt.Sprintf("%s fits best on %s, with its second copy on %s.", q.Vm, at.RunsOn, at.OtherCopy)

@@ -14,6 +14,7 @@ import (
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/base/refusal"
 	"holdfast/xen/internal/core/node"
 	"holdfast/xen/internal/vm/guestconfig"
 )
@@ -31,9 +32,6 @@ type configCommands struct {
 //	         its definition. If a check fails, the VM starts as it was and the change stays pending.
 //
 // So the guest, its twin and whatever a failover boots always have the same configuration.
-
-// codeNotConfirmed tells a client to ask for the name: it cannot know by itself whether a file removes a disk.
-const codeNotConfirmed = "NOT_CONFIRMED"
 
 // planShowConfig answers at once, because it has no order for the engine.
 func (m *configCommands) planShowConfig(r request) (*plan, error) {
@@ -198,8 +196,11 @@ func confirmDiskRemoval(r request, p *plan) error {
 	case p.removedDisks == "":
 		return nil
 	case !r.DryRun && r.Confirm != p.vm:
-		text := fmt.Sprintf("This removes a disk from %s. %s Confirm with --confirm %[1]s.", p.vm, p.removedDisks)
-		return refuseAs(codeNotConfirmed, text, p.command+" --confirm "+p.vm)
+		// A client cannot know by itself whether a file removes a disk, so the code tells it to ask for the name.
+		impact := fmt.Sprintf("This removes a disk from %s. %s", p.vm, p.removedDisks)
+		refused := refuseAs(refusal.NotConfirmed, impact+" Confirm with --confirm "+p.vm+".", p.command+" --confirm "+p.vm)
+		refused.answer.Impact = impact
+		return refused
 	}
 	return confirm(r, p)
 }

@@ -29,7 +29,7 @@ func (m *configCommands) refuseStartHere(ctx context.Context, vm string) (refusa
 			if owner, path := ownerOf(d); found && owner == c.Primary {
 				text := fmt.Sprintf("%s is about to get the device %s, which only %s can check. Run this command there.%s",
 					vm, path, m.node.MemberName(owner), discardAdvice(vm))
-				refusal = refuse(model.CodeInvalid, text, "")
+				refusal = refuse(model.CodeInvalid, text, "").about(vm, m.node.MemberName(owner))
 			}
 		}
 	}); err != nil {

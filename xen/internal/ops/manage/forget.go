@@ -12,6 +12,7 @@ import (
 	"holdfast/engine/pool"
 	"holdfast/xen/api"
 	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/base/refusal"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/pool/cluster"
 )
@@ -106,7 +107,7 @@ func (m *forgetPlanner) planHandBack(p *plan, c *pool.Config, owner model.NodeID
 		if force {
 			return nil
 		}
-		return refuseAs(codeStaleDisk, fmt.Sprintf("The disk of %s on %s (%s) is out of date: the newest data is on %s. "+
+		return refuseAs(refusal.StaleDisk, fmt.Sprintf("The disk of %s on %s (%s) is out of date: the newest data is on %s. "+
 			"%s To hand back the old disk anyway, add --force.",
 			p.vm, host, events.List(outdated), m.node.MemberName(c.Homes.Other(owner)), advice), api.Command("status", p.vm))
 	}

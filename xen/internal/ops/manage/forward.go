@@ -56,7 +56,7 @@ func (m *runner) doOnHost(ctx context.Context, r request, c command) (*v1.DoResp
 			return nil, context.Cause(ctx)
 		case errors.Is(err, cluster.ErrUnsupported):
 			text := fmt.Sprintf("%s runs an earlier release, which takes this command only on its own command line.", name)
-			answer = refuse(model.CodeOldMember, text, "holdfast status").answer
+			answer = refuse(model.CodeOldMember, text, "holdfast status").about("", name).answer
 		default:
 			answer = noAnswerFrom(name, !r.DryRun)
 		}
@@ -103,7 +103,7 @@ func (m *runner) forward(ctx context.Context, r request, host model.NodeID) (*v1
 // noAnswerFrom is the answer if a host gives none. Once it may have got the command, that cannot be a refusal.
 func noAnswerFrom(host string, sent bool) *v1.DoResponse {
 	if !sent {
-		return refuse(model.CodeNoAnswer, host+" has to carry out the operation, and does not respond.", "holdfast status").answer
+		return refuse(model.CodeNoAnswer, host+" has to carry out the operation, and does not respond.", "holdfast status").about("", host).answer
 	}
 	return &v1.DoResponse{
 		State: v1.DoResponse_NOT_KNOWN, Code: codeName(model.CodeOutcomeUnknown), Next: "holdfast events",

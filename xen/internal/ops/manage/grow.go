@@ -112,7 +112,8 @@ func (m *growCommand) planGrow(r request, g growth) (*plan, error) {
 	unchanged := func() bool { return c.VM == g.vm && m.definitionRevision(c.VM) == g.revision }
 	switch {
 	case c.Primary != m.node.Self():
-		return nil, refuse(model.CodeNotHere, fmt.Sprintf("%s is on %s. Run this command there.", p.vm, m.node.MemberName(c.Primary)), "")
+		host := m.node.MemberName(c.Primary)
+		return nil, refuse(model.CodeNotHere, fmt.Sprintf("%s is on %s. Run this command there.", p.vm, host), "").about(p.vm, host)
 	case definition.Disks == nil || !m.hasVolume(c.VM):
 		return nil, refuse(model.CodeInvalid, "The pool mirrors no disk of "+p.vm+".", "")
 	case c.Recovery != model.NoNode || !c.Former.Empty():

@@ -204,7 +204,9 @@ func (m *Manager) GoOn(context.Context) (*v1.GoOnResponse, error) {
 
 // Do runs a command, and waits a while for its answer. A command with an OrderId that is known is not run again.
 func (m *Manager) Do(ctx context.Context, principal api.Giver, command *v1.DoRequest) (*v1.DoResponse, error) {
-	return m.runner.dispatch(ctx, request{command, principal}, true)
+	r := request{command, principal}
+	answer, err := m.runner.dispatch(ctx, r, true)
+	return withSubject(r, answer), err
 }
 
 // Denied implements api.Auditor.

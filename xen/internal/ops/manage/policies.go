@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"holdfast/engine/model"
+	"holdfast/engine/policy"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/internal/core/events"
@@ -175,8 +176,8 @@ func (m *settingCommands) planLevels(p *plan, after *policyfile.Policies, survey
 			continue
 		}
 		step := &plan{order: model.Order{Kind: model.OrderLevel, VM: c.VM, Level: change.level}, vm: change.name, command: p.command}
-		if err := view.Raise(c.VM, change.level); err != nil {
-			return nil, m.noPlace(strings.Replace(err.Error(), ": ", " "+change.name+": ", 1), placement.Proposal{})
+		if full, is := errors.AsType[policy.NoPlaceError](view.Raise(c.VM, change.level)); is {
+			return nil, m.noPlace(c.VM, fmt.Sprintf("there is no place for the VM %d: %s", c.VM, full.Reasons), placement.Proposal{}).about(change.name, "")
 		}
 		if err := m.admission.admitHosts(step, surveys[c.VM], change.level, c.Homes.Other(c.Primary)); err != nil {
 			return nil, err

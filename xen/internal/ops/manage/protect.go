@@ -11,6 +11,7 @@ import (
 	"holdfast/engine/pool"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/base/refusal"
 	"holdfast/xen/internal/core/events"
 )
 
@@ -44,8 +45,14 @@ func (m *protectCommands) inspectProtectWith(ctx context.Context, r request, fla
 	if err != nil {
 		return nil, err
 	}
+	isNew, err := inLoop(m.node, func() bool { return m.node.FindVM(protect.Vm) == 0 })
+	if err != nil {
+		return nil, err
+	}
+	boots := protect.Boot && candidate != nil
+	notFound := candidate == nil || candidate.domain == nil && candidate.specErr == nil && candidate.domainErr == nil
 	var elsewhere model.NodeSet
-	if protect.Boot && candidate != nil {
+	if boots || isNew && notFound {
 		elsewhere = m.othersWithDomain(ctx, protect.Vm)
 	}
 	return func(r request) (*plan, error) {
@@ -59,14 +66,31 @@ func (m *protectCommands) inspectProtectWith(ctx context.Context, r request, fla
 			return nil, m.alreadyShared(p, p.order.VM, protect)
 		case p.order.VM != 0:
 			return p, m.planLevel(p, protect, hosts)
+		case !elsewhere.Empty():
+			return nil, m.runsElsewhere(protect, elsewhere)
+		case candidate == nil && !protect.ConfigIsDefault:
+			text := fmt.Sprintf("The pool has no VM %s.%s It cannot be added, because the configuration that was given is empty.",
+				p.vm, suggest(p.vm, m.vmNames()))
+			return nil, refuse(model.CodeUnknownVM, text, "")
 		case candidate == nil:
 			return nil, m.unknownVM(p.vm, p.command+" --from FILE")
-		case !elsewhere.Empty():
-			return nil, refuseAs(codeUnmanagedDomain, m.describeSecondInstance(p.vm, elsewhere),
-				api.Command("protect", p.vm, protect.Level, "--on", m.node.MemberName(elsewhere.First())))
 		}
 		return p, m.planNewVM(p, r, candidate, hosts, false)
 	}, nil
+}
+
+// runsElsewhere refuses to add a guest here that runs on other hosts.
+func (m *protectCommands) runsElsewhere(r *v1.Protect, hosts model.NodeSet) error {
+	host := m.node.MemberName(hosts.First())
+	kind := refusal.Of(model.CodeNotHere)
+	text := fmt.Sprintf("%s is running on %s, and not on %s.", r.Vm, host, m.node.SelfName())
+	switch {
+	case r.Config == "":
+		kind = refusal.Of(model.CodeUnknownVM)
+	case r.Boot:
+		kind, text = refusal.UnmanagedDomain, m.describeSecondInstance(r.Vm, hosts)
+	}
+	return refuseAs(kind, text, api.Command("protect", r.Vm, r.Level, "--on", host)).about(r.Vm, host)
 }
 
 // planLevel completes the plan for a VM that the pool has.

@@ -11,6 +11,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/base/claim"
+	"holdfast/xen/internal/base/refusal"
 	"holdfast/xen/internal/core/node"
 	"holdfast/xen/internal/vm/guest"
 	"holdfast/xen/internal/vm/volume"
@@ -35,10 +36,10 @@ func (m *protectCommands) planNewVM(p *plan, r request, c *candidate, hosts surv
 		return refuse(model.CodeChanged, "The pool changed while the disks of "+p.vm+" were checked. Repeat the command.", p.command)
 	}
 	if c.stale != "" && !r.Force {
-		return refuseAs(codeStaleDisk, c.stale+" If you have restored that data, or want the disks as they are, repeat the command with --force.", "")
+		return refuseAs(refusal.StaleDisk, c.stale+" If you have restored that data, or want the disks as they are, repeat the command with --force.", "")
 	}
 	if why := m.cfg.Overrides.Outdated(&p.order); why != "" && !imported && !r.Force {
-		return refuseAs(codeStaleDisk, why+" If you have copied it back, or want the disks as they are, repeat the command with --force.", "")
+		return refuseAs(refusal.StaleDisk, why+" If you have copied it back, or want the disks as they are, repeat the command with --force.", "")
 	}
 	p.result = fmt.Sprintf("%s was added to the pool at level %v.", p.vm, p.order.Level)
 	p.warning += m.describeInherited(p.vm)

@@ -14,6 +14,7 @@ import (
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/base/refusal"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/pool/cluster"
 	"holdfast/xen/internal/vm/guestconfig"
@@ -170,7 +171,7 @@ func (m *protectCommands) chooseSharedHost(p *plan, r request, spec *guestconfig
 	others := m.node.Pool().Members().Hosts.Without(m.node.Self())
 	for id := range others.All() {
 		if report := reports[id]; report != nil && report.Runs {
-			return 0, refuseAs(codeUnmanagedDomain, fmt.Sprintf("A domain %s exists on %s. Shut it down there first.", p.vm, m.node.MemberName(id)),
+			return 0, refuseAs(refusal.UnmanagedDomain, fmt.Sprintf("A domain %s exists on %s. Shut it down there first.", p.vm, m.node.MemberName(id)),
 				"xl shutdown "+p.vm)
 		}
 	}

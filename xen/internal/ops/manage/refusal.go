@@ -1,32 +1,26 @@
 package manage
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
-	"regexp"
+	"slices"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	"holdfast/engine/model"
-	"holdfast/engine/policy"
 	"holdfast/engine/pool"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/base/refusal"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/pool/placement"
 	"holdfast/xen/internal/vm/volume"
 )
 
-// Codes of the refusals that the daemon decides on, and not the engine.
-const (
-	codeDiskChanged     = "DISK_CHANGED"
-	codeStaleDisk       = "STALE_DISK"
-	codeUnmanagedDomain = "UNMANAGED_DOMAIN"
-)
-
 // codeName is how scripts see one of the engine's codes: NO_MAJORITY.
-func codeName(code model.Code) string {
-	return strings.ToUpper(strings.ReplaceAll(code.String(), "-", "_"))
-}
+func codeName(code model.Code) string { return refusal.Of(code).Code }
 
 // answerError ends an operation early, with a complete answer. Nearly always that is a refusal.
 type answerError struct{ answer *v1.DoResponse }
@@ -35,11 +29,37 @@ func (e answerError) Error() string { return e.answer.Text }
 
 // refuse returns a refusal. next is the command that helps, if there is one.
 func refuse(code model.Code, text, next string) answerError {
-	return refuseAs(codeName(code), text, next)
+	return refuseAs(refusal.Of(code), text, next)
 }
 
-func refuseAs(code, text, next string) answerError {
-	return answerError{&v1.DoResponse{State: v1.DoResponse_REFUSED, Code: code, Text: text, Next: next}}
+func refuseAs(kind *refusal.Kind, text, next string) answerError {
+	return answerError{&v1.DoResponse{State: v1.DoResponse_REFUSED, Code: kind.Code, Text: text, Next: next}}
+}
+
+// about sets the subject of a refusal, where that is not simply what its command names. Either may be "".
+func (e answerError) about(vm, member string) answerError {
+	e.answer.Vm, e.answer.Member = vm, member
+	return e
+}
+
+// withSubject completes the subject of a refusal from its command. It returns any other answer, and nil, as it is.
+func withSubject(r request, answer *v1.DoResponse) *v1.DoResponse {
+	if answer.GetState() != v1.DoResponse_REFUSED || r.field() == nil {
+		return answer
+	}
+	answer = proto.CloneOf(answer) // an operation keeps the original
+	answer.Vm = cmp.Or(answer.Vm, r.argument("vm"))
+	answer.Member = cmp.Or(answer.Member, r.argument("member"), r.argument("on"))
+	return answer
+}
+
+// usualNext returns the command that the catalogue suggests for a code.
+func usualNext(code model.Code, vm string) string {
+	words := strings.Fields(cmp.Or(refusal.Of(code).Next, "status"))
+	if i := slices.Index(words, "{vm}"); i >= 0 {
+		words[i] = vm
+	}
+	return api.Command(words...)
 }
 
 // incomplete returns the answer for an operation that has had an effect, but not the one that was asked for.
@@ -73,9 +93,6 @@ func (m *core) catchingUp() bool {
 	return !m.node.CanVote() || !m.node.Pool().Members().All().Has(m.node.Self())
 }
 
-// numberedVM matches a VM as the engine names it.
-var numberedVM = regexp.MustCompile(`\bVM \d+\b`)
-
 // explain says why the engine refuses a plan's order, and which command helps. why is the engine's own reason.
 func (m *core) explain(p *plan, code model.Code, why string) error {
 	if p.explain != nil {
@@ -84,7 +101,8 @@ func (m *core) explain(p *plan, code model.Code, why string) error {
 		}
 	}
 	n, c := m.node, m.node.Pool().VM(p.order.VM)
-	text, next, retry := events.Sentence(n, why), "holdfast status", p.command+" --when-ready"
+	text, next, retry := events.Sentence(n, why), usualNext(code, p.vm), p.command+" --when-ready"
+	vm, member := p.vm, p.member
 	switch code {
 	case model.CodeUnknownMember:
 		if p.order.Node != model.NoNode && p.order.Node == n.Pool().Members().Witness {
@@ -99,7 +117,7 @@ func (m *core) explain(p *plan, code model.Code, why string) error {
 		text = n.SelfName() + " has no quorum, so nothing can be changed."
 	case model.CodeOutcomeUnknown:
 		return answerError{&v1.DoResponse{
-			State: v1.DoResponse_NOT_KNOWN, Code: codeName(code), Next: "holdfast events",
+			State: v1.DoResponse_NOT_KNOWN, Code: codeName(code), Next: next,
 			Text: "The outcome is unknown: the operation may have been carried out. Check before you repeat it.",
 		}}
 	case model.CodeFailed:
@@ -108,44 +126,40 @@ func (m *core) explain(p *plan, code model.Code, why string) error {
 		}
 	case model.CodeNoMember:
 		text = n.SelfName() + " has not joined a pool yet, or has left it."
-	case model.CodeExists:
-		if !strings.Contains(why, pool.ErrInUse.Error()) {
-			text = "It already exists."
-		}
 	case model.CodePolicy:
-		if strings.Contains(why, policy.ErrNoPlace.Error()) {
-			return m.noPlace(why, placement.Proposal{VM: p.order.VM, Name: p.vm})
-		}
+		return m.noPlace(p.order.VM, events.WithoutProposal(why), placement.Proposal{VM: p.order.VM, Name: p.vm})
 	case model.CodeChanged:
 		if p.policies != nil {
 			return refuse(code, "The policies have changed in the meantime. Repeat the command.", p.command)
 		}
-		text, next = p.vm+" has changed in the meantime. Check its status and try again.", api.Command("status", p.vm)
+		text = p.vm + " has changed in the meantime. Check its status and try again."
 	case model.CodeNoAnswer:
 		if p.order.Kind == model.OrderReplaceHome { // it depends on the new host as well, and the engine says which one is silent
 			next = retry
 		} else {
-			text = n.MemberName(c.Primary) + " has to carry out the operation, and does not respond."
+			member = n.MemberName(c.Primary)
+			text = member + " has to carry out the operation, and does not respond."
 		}
 	case model.CodeNotHere:
 		text, next = p.vm+" is not running, or is moving to another host.", retry
 	case model.CodeOtherHomeNotReady, model.CodeNotProtected:
-		text, next = m.describeOtherCopy(p, n.MemberName(c.Homes.Other(c.Primary))), retry
+		member = n.MemberName(c.Homes.Other(c.Primary))
+		text, next = m.describeOtherCopy(p, member), retry
 	case model.CodeOnlyCopy:
 		text = "It has the only in-sync copy of a VM."
 	case model.CodeOldCopy:
-		vm := events.Named(n, numberedVM.FindString(why)) // the first of those that are in the way
-		next = api.Command("force-start", vm, "--on", n.SelfName(), "--no-wait", "--within", "10m")
+		vm, member = n.VMName(n.Engine().OldCopyOf()), n.SelfName() // the first of those that are in the way
+		next = api.Command("force-start", vm, "--on", member, "--no-wait", "--within", "10m")
 	case model.CodeOff:
-		text, next = p.vm+" is switched off.", api.Command("start", p.vm)
+		text = p.vm + " is switched off."
 	case model.CodeNotOff:
-		text, next = p.vm+" is not switched off.", api.Command("stop", p.vm)
+		text = p.vm + " is not switched off."
 	case model.CodeOutOfService:
-		text, next = p.vm+" failed too often and is out of service. Repair it first.", "holdfast clear"
+		text = p.vm + " failed too often and is out of service. Repair it first."
 	case model.CodeBusy:
 		text, next = "Another operation on "+p.vm+" is in progress.", retry
 	}
-	return refuse(code, text, next)
+	return refuse(code, text, next).about(vm, member)
 }
 
 // describeOtherCopy says why the copy on a VM's other host is not ready.
@@ -159,16 +173,18 @@ func (m *core) describeOtherCopy(p *plan, host string) string {
 	return fmt.Sprintf("%s has no in-sync copy of %s yet, or does not respond.", host, p.vm)
 }
 
-// noPlace refuses a command with a reason of engine/policy.
-func (m *core) noPlace(why string, proposal placement.Proposal) answerError {
-	if _, hosts, found := strings.Cut(why, policy.ErrNoPlace.Error()); found {
-		why = "There is " + policy.ErrNoPlace.Error() + hosts
+// noPlace refuses a command with a reason of engine/policy. It explains reservations if a host has no room for the VM.
+func (m *core) noPlace(vm model.VMID, why string, proposal placement.Proposal) answerError {
+	text := events.NamedSentence(m.cfg.Placement.Named(why, proposal))
+	view := m.cfg.Placement.View(proposal)
+	for host := range view.Hosts.All() {
+		capacity, needed := uint64(view.Rules.Host(host).Memory), uint64(view.Rules.VM(vm).Memory)
+		if capacity != 0 && view.Load(host).Memory()+needed > capacity {
+			text += " A protected VM keeps its memory reserved on both of its hosts, even while it is off."
+			break
+		}
 	}
-	text := m.cfg.Placement.Named(why, proposal) + "."
-	if strings.Contains(text, " MiB ") {
-		text += " A protected VM keeps its memory reserved on both of its hosts, even while it is off."
-	}
-	return refuse(model.CodePolicy, text, "holdfast policies")
+	return refuse(model.CodePolicy, text, usualNext(model.CodePolicy, ""))
 }
 
 // refuseShared refuses a command that is about the copies of a VM's disks, if the VM has none.

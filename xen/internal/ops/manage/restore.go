@@ -14,6 +14,7 @@ import (
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/internal/archive"
+	"holdfast/xen/internal/base/refusal"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/vm/volume"
 )
@@ -71,7 +72,7 @@ func (m *backupCommands) checkRestore(p *plan, c *pool.Config, staged bool) erro
 		text := fmt.Sprintf("%s is on %s, which cannot be reached. Restore the backup under another name. "+
 			"To keep the name, first remove %[1]s from the pool with %[3]q and %[4]q.", p.vm, events.List(m.node.MemberNames(c.InSync)),
 			api.Command("stop", p.vm, "--no-wait"), api.Command("forget", p.vm, "--force"))
-		return refuseAs(codeOtherHost, text, "")
+		return refuseAs(refusal.OtherHost, text, "").about(p.vm, m.node.MemberName(c.InSync.First()))
 	}
 	disks, err := m.mirroredDisks(p, c, inSyncHome(c, m.node.Self()))
 	if err != nil {

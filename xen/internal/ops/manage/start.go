@@ -8,6 +8,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
 	"holdfast/xen/api"
+	"holdfast/xen/internal/base/refusal"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/ops/power"
 	"holdfast/xen/internal/vm/volume"
@@ -62,18 +63,18 @@ func (m *powerCommands) planStart(r request) (*plan, error) {
 func (m *powerCommands) checkStart(c *pool.Config) error {
 	n, vm := m.node, m.node.VMName(c.VM)
 	if hosts := m.cfg.Status.UnmanagedOn(c.VM) & m.heard(); !hosts.Empty() {
-		return refuseAs(codeUnmanagedDomain, fmt.Sprintf("A domain %s that Holdfast did not start is running on %s. Shut it down there first.",
+		return refuseAs(refusal.UnmanagedDomain, fmt.Sprintf("A domain %s that Holdfast did not start is running on %s. Shut it down there first.",
 			vm, events.List(n.MemberNames(hosts))), "xl shutdown "+vm)
 	}
 	if err := m.refuseWhileRestoring(c); err != nil {
 		return err
 	}
 	if kept, pending := volume.PendingChoice(n, c); pending {
-		return refuseAs(codeDiskChanged, fmt.Sprintf("%s starts from the copy that keep-copy has chosen as soon as %s is able to.",
+		return refuseAs(refusal.DiskChanged, fmt.Sprintf("%s starts from the copy that keep-copy has chosen as soon as %s is able to.",
 			vm, n.MemberName(kept.Host)), api.Command("status", vm))
 	}
 	if hosts := m.cfg.Status.ChangedOn(c); !hosts.Empty() {
-		return refuseAs(codeDiskChanged, m.cfg.Status.DescribeChangedDisk(c, hosts), api.Command("keep-copy", vm, "--on")+" HOST")
+		return refuseAs(refusal.DiskChanged, m.cfg.Status.DescribeChangedDisk(c, hosts), api.Command("keep-copy", vm, "--on")+" HOST")
 	}
 	return nil
 }

@@ -12,6 +12,7 @@ import (
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/archive"
+	"holdfast/xen/internal/base/refusal"
 	"holdfast/xen/internal/core/node"
 	"holdfast/xen/internal/vm/volume"
 )
@@ -52,19 +53,20 @@ func (m *backupCommands) transfer(
 		return refuse(model.CodeInvalid, "This route does not take that operation.", "").answer, nil
 	}
 	if r.DryRun || r.principal.Role < m.runner.commandOf(r).role { // dispatch answers both
-		return m.runner.dispatch(ctx, r, true)
+		answer, err := m.runner.dispatch(ctx, r, true)
+		return withSubject(r, answer), err
 	}
 	ctx, cancel := m.whileRunning(ctx)
 	defer cancel()
 	answer, err := run(ctx)
 	if err == nil {
-		return answer, nil
+		return withSubject(r, answer), nil
 	}
 	if errors.Is(context.Cause(ctx), node.ErrStopping) {
 		return nil, node.ErrStopping
 	}
 	return inLoop(m.node, func() *v1.DoResponse {
-		answer := m.answerOf(err)
+		answer := withSubject(r, m.answerOf(err))
 		answer.OrderId = r.OrderId
 		return answer
 	})
@@ -111,11 +113,8 @@ func (m *backupCommands) mirroredDisks(p *plan, c *pool.Config, host model.NodeI
 	return m.cfg.Guests.Get(c.VM).Volume(), nil
 }
 
-// codeOtherHost refuses a command that has to be given to another member.
-const codeOtherHost = "OTHER_HOST"
-
 func onOtherHost(vm, host string) error {
-	return refuseAs(codeOtherHost, fmt.Sprintf("%s is on %s. Run this command there.", vm, host), "")
+	return refuseAs(refusal.OtherHost, fmt.Sprintf("%s is on %s. Run this command there.", vm, host), "").about(vm, host)
 }
 
 // inSyncHome returns the preferred host if its copy of a VM is in sync, and otherwise one whose copy is.

@@ -5,6 +5,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/core/todo"
 )
 
 // Request is what one member asks another. It travels as JSON, to which later releases add fields; a member ignores those that it does not know.
@@ -51,6 +52,8 @@ type Reply struct {
 	Unbootable map[string]string   `json:"unbootable,omitempty"` // the host could not restart it
 	Stale      []model.VMID        `json:"stale,omitempty"`      // see HomeState.Stale
 	Daemon     *Daemon             `json:"daemon,omitempty"`
+	// BrokenToDo has a to-do, without its text, for those in Broken whose cause has a code of its own.
+	BrokenToDo map[string]todo.Item `json:"brokenToDo,omitempty"`
 
 	Boots  map[model.VMID]Boot      `json:"boots,omitempty"`
 	Shared *hypervisor.SharedReport `json:"shared,omitempty"`
@@ -166,6 +169,10 @@ type Readiness struct {
 	Unchecked bool `json:"unchecked,omitempty"`
 	// Changed are the VMs whose copy it has found changed from dom0. Its alarms say so too, but reach the control log seconds later.
 	Changed []model.VMID `json:"changed,omitempty"`
+	// BrokenToDo is as in Reply.
+	BrokenToDo map[string]todo.Item `json:"brokenToDo,omitempty"`
+	// Unprotected are the names of the guests that run on it outside the pool.
+	Unprotected []string `json:"unprotected,omitempty"`
 }
 
 // Checkpoints says how a guest is stopped for its checkpoints. The fields are those of the operators' API.

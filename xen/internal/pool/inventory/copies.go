@@ -7,6 +7,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/core/todo"
 	"holdfast/xen/internal/pool/cluster"
 	"holdfast/xen/internal/vm/volume"
 )
@@ -27,6 +28,24 @@ func (inv *Inventory) Broken(host model.NodeID) map[string]string {
 		}
 	}
 	return found
+}
+
+// BrokenToDo returns a to-do, without its text, for those in Broken whose cause has a code of its own. A host of an earlier release
+// reports none.
+func (inv *Inventory) BrokenToDo(host model.NodeID) map[string]todo.Item {
+	if host != inv.node.Self() {
+		return inv.members[host].brokenToDo
+	}
+	items := map[string]todo.Item{}
+	for _, v := range inv.cfg.Guests.All() {
+		if v.Volume() == nil {
+			continue
+		}
+		if item, found := v.Volume().FailureToDo(v.Definition().Name); found {
+			items[item.VM] = item
+		}
+	}
+	return items
 }
 
 // Corrupt is like Broken for the sectors that cannot be read because their data are corrupt.
@@ -70,6 +89,7 @@ func (m *Member) noteStale(id model.VMID, stale bool) {
 func (inv *Inventory) reportCopies(r *cluster.Reply) {
 	self := inv.node.Self()
 	r.Broken, r.Corrupt, r.Stale = inv.Broken(self), inv.Corrupt(self), inv.Stale(self)
+	r.BrokenToDo = inv.BrokenToDo(self)
 }
 
 // PrepareGrowth has a home of a VM prepare its copy for larger disks. It is not for the loop.

@@ -17,6 +17,7 @@ import (
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/core/node"
+	"holdfast/xen/internal/core/todo"
 	"holdfast/xen/internal/pool/cluster"
 	"holdfast/xen/internal/vm/guest"
 	"holdfast/xen/internal/vm/guestconfig"
@@ -35,6 +36,7 @@ type Config struct {
 	Toolstack  guestconfig.Toolstack
 	Hypervisor hypervisor.Hypervisor // nil on a witness
 	Screener   hypervisor.Screener   // may be nil
+	Lister     hypervisor.Lister     // may be nil
 	CPUMeter   hypervisor.CPUMeter   // may be nil
 	Immovable  func(vm string) bool  // see daemon.Hooks; may be nil
 }
@@ -71,6 +73,8 @@ type Inventory struct {
 	asleep      map[model.VMID]bool
 	hotplugged  map[model.VMID]bool
 	hotplugScan time.Time // when the last one ended
+
+	unprotected [model.MaxNode + 1][]string // see Unprotected
 }
 
 // Member is what a member had when it last replied.
@@ -80,6 +84,7 @@ type Member struct {
 	Daemon  cluster.Daemon
 
 	broken, corrupt, unbootable map[string]string // as in cluster.Reply
+	brokenToDo                  map[string]todo.Item
 	stale                       []model.VMID
 }
 
@@ -158,7 +163,7 @@ func (inv *Inventory) Machines(ctx context.Context, config string) map[model.Nod
 	}
 	found := map[model.NodeID]hypervisor.Machine{}
 	inv.cfg.Cluster.CallAll(ctx, heard, cluster.Request{Machine: true, Guest: config}, func(id model.NodeID, r *cluster.Reply) {
-		m := Member{Version: r.Version, broken: r.Broken, corrupt: r.Corrupt, unbootable: r.Unbootable, stale: r.Stale}
+		m := Member{Version: r.Version, broken: r.Broken, brokenToDo: r.BrokenToDo, corrupt: r.Corrupt, unbootable: r.Unbootable, stale: r.Stale}
 		if r.Daemon != nil {
 			m.Daemon = *r.Daemon
 		}

@@ -17,6 +17,7 @@ func (inv *Inventory) Scan() {
 		inv.scanSleep()
 		inv.scanDevices()
 		inv.scanDomains()
+		inv.scanUnprotected()
 	}
 }
 

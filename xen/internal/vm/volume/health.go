@@ -12,6 +12,7 @@ import (
 	"holdfast/xen/disk/sums"
 	"holdfast/xen/internal/base/claim"
 	"holdfast/xen/internal/core/events"
+	"holdfast/xen/internal/core/todo"
 )
 
 // failureGrace is for how long a copy may fail to open before operators are told. A disk that comes back by itself is no work for them.
@@ -22,29 +23,48 @@ var errStaleWhileOff = errors.New("it may be out of date, because its host was r
 
 // Failure returns why the copy cannot be used, for operators, or "".
 func (v *Volume) Failure() string {
+	if err := v.failure(); err != nil {
+		return events.Reason(err)
+	}
+	return ""
+}
+
+// FailureToDo returns the code and the command for the to-do about Failure, if its cause has a kind of its own.
+func (v *Volume) FailureToDo(vm string) (item todo.Item, found bool) {
+	err := v.failure()
+	if advice, is := errors.AsType[deviceAdvice](err); is && advice.command != "" {
+		return todo.DeviceUnrecognized.Item(vm, v.node.SelfName(), "").WithCommand(advice.command), true
+	}
+	if errors.Is(err, errStaleWhileOff) {
+		return todo.StaleWhileOff.Item(vm, v.node.SelfName(), ""), true
+	}
+	return todo.Item{}, false
+}
+
+func (v *Volume) failure() error {
 	if err := v.copy.err; err != nil && time.Since(v.copy.errSince) > failureGrace {
 		if !errors.Is(err, unix.EROFS) {
-			return events.Reason(err)
+			return err
 		}
 		// The opener could not remount it: it stays read-only, or too much else is on it.
-		return events.Reason(err) + fmt.Sprintf(". The kernel remounts a file system read-only after a disk error. Check the disk, "+
-			"then have the file system checked: holdfast maintain %[1]s, reboot it, holdfast resume %[1]s", v.node.SelfName())
+		return fmt.Errorf("%[2]w. The kernel remounts a file system read-only after a disk error. Check the disk, "+
+			"then have the file system checked: holdfast maintain %[1]s, reboot it, holdfast resume %[1]s", v.node.SelfName(), err)
 	}
 	if err := v.offline.failure(new(v.env.Config())); err != nil {
-		return events.Reason(err)
+		return err
 	}
 	if v.node.Engine().StaleWhileOff(v.env.ID) {
-		return errStaleWhileOff.Error()
+		return errStaleWhileOff
 	}
 	if err := v.recovery.err; err != nil && v.env.Config().Recovery == v.node.Self() {
-		return events.Reason(err)
+		return err
 	}
 	var notHeld error
 	v.held.withGaps(func(gaps *runner.EpochGaps) { notHeld = gaps.Cause() })
 	if notHeld != nil && !v.env.Config().InSync.Has(v.node.Self()) {
-		return events.Reason(notHeld)
+		return notHeld
 	}
-	return ""
+	return nil
 }
 
 // Stale reports whether the copy of a VM that is off may lack data although it counts as in sync, because its host was restored from

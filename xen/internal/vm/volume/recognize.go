@@ -34,7 +34,7 @@ func (o *opener) examine(r *role) (finding, error) {
 		c := o.deviceClaim(&f, r, i)
 		if c.State == claim.HandedBack || r.placementSince(c) == runner.PlacementEnded {
 			f.Unclaimed, f.edited = true, false
-			f.obstacle = fmt.Errorf("%s was handed back, and is left untouched. %s", c.Path, r.advice(i))
+			f.obstacle = fmt.Errorf("%s was handed back, and is left untouched. %w", c.Path, r.advice(i))
 			return f, nil
 		}
 		if err := o.recognize(&f, r, i, c); err != nil {
@@ -60,20 +60,25 @@ func (r *role) claimCommand(i int, device string) string {
 	return command
 }
 
+// deviceAdvice ends an error about a disk. It has a command if an operator can resolve that by claiming a device.
+type deviceAdvice struct{ text, command string }
+
+func (a deviceAdvice) Error() string { return a.text }
+
 // advice says what an operator can do about the ith disk.
-func (r *role) advice(i int) string {
+func (r *role) advice(i int) error {
 	if i >= len(r.disks) || r.disks[i].Own == "" {
-		return "Move it out of that folder"
+		return deviceAdvice{text: "Move it out of that folder"}
 	}
 	use := r.claimCommand(i, "DEVICE")
 	if r.InSync == model.Nodes(r.self) { // files could not be filled from anywhere
-		return "To use that or another device: " + use
+		return deviceAdvice{"To use that or another device: " + use, use}
 	}
 	useFiles := api.Command("unclaim", r.head.Name, "--on", r.host)
 	if r.inSync() && r.Off {
 		useFiles = "start the VM, then run " + useFiles
 	}
-	return fmt.Sprintf("To use that or another device: %s. To make the copy in files instead: %s", use, useFiles)
+	return deviceAdvice{fmt.Sprintf("To use that or another device: %s. To make the copy in files instead: %s", use, useFiles), use}
 }
 
 // hasDisk reports whether the copy that was found has ever been opened with the ith disk.
@@ -103,7 +108,7 @@ func (o *opener) checkFiles(f *finding, r *role) error {
 				return err
 			}
 		case !removed:
-			f.unrecognized(fmt.Errorf("%s is in the way, and Holdfast has not created it. %s", path, r.advice(i)))
+			f.unrecognized(fmt.Errorf("%s is in the way, and Holdfast has not created it. %w", path, r.advice(i)))
 		}
 	}
 	return nil
@@ -135,11 +140,11 @@ func (o *opener) recognize(f *finding, r *role, i int, c claim.Claim) error {
 	c.Path, found = o.claims.Locate(c)
 	identity, err := o.claims.Identify(c.Path)
 	if err != nil {
-		f.unrecognized(fmt.Errorf("its disk is missing (%v). Bring it back. %s", err, r.advice(i)))
+		f.unrecognized(fmt.Errorf("its disk is missing (%v). Bring it back. %w", err, r.advice(i)))
 		return nil
 	}
 	if holder, held := o.claims.Holder(c.Path); held && holder.Key != c.Key && holder.Name != c.Name {
-		f.unrecognized(fmt.Errorf("%s has a disk of %s, and is left untouched. %s", c.Path, holder.Name, r.advice(i)))
+		f.unrecognized(fmt.Errorf("%s has a disk of %s, and is left untouched. %w", c.Path, holder.Name, r.advice(i)))
 		return nil
 	}
 	earlier, first := c, c.Identity == ""
@@ -165,7 +170,7 @@ func (o *opener) recognize(f *finding, r *role, i int, c claim.Claim) error {
 	// A file does not change its name by itself, so somebody has put it there, as when restoring an image.
 	edited := claim.IsFile(identity) || first && match == disk.MatchPartial
 	onlyEdits := f.edited || !f.Unrecognized
-	f.unrecognized(fmt.Errorf("%s is not the disk that it was, and is left untouched. %s", c.Path, r.advice(i)))
+	f.unrecognized(fmt.Errorf("%s is not the disk that it was, and is left untouched. %w", c.Path, r.advice(i)))
 	f.edited = edited && onlyEdits
 	return nil
 }
@@ -234,7 +239,7 @@ func (o *opener) checkReuse(f *finding, r *role) error {
 			f.Unconfirmed = true
 		case match == disk.MatchNone || !r.inSync(): // a few damaged blocks must not keep a VM from its only copy
 			f.Reused = true
-			f.obstacle = fmt.Errorf("%s has other data than it had, and is left untouched. %s", c.Path, r.advice(i))
+			f.obstacle = fmt.Errorf("%s has other data than it had, and is left untouched. %w", c.Path, r.advice(i))
 		}
 	}
 	return nil
