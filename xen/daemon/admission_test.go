@@ -2,7 +2,6 @@ package daemon_test
 
 import (
 	"math"
-	"strings"
 	"testing"
 
 	"connectrpc.com/connect"
@@ -92,7 +91,7 @@ func TestOnlyAVMThatHadSyntheticTimersAtFTKeepsThem(t *testing.T) {
 		require.Contains(t, started.Text, advice)
 
 		require.NoError(t, p.A.Daemon.AppendConfig("db", timers))
-		p.A.Await(func(s *v1.StatusResponse) bool { return strings.Contains(strings.Join(s.ToDo, " "), advice) })
+		require.Contains(t, p.A.AwaitToDo("UNFIT_FOR_FT", "db", "").Text, advice)
 		order(t, p.A, configure(plain+timers+"vcpus = 2\n"))
 		order(t, p.A, level("ha"))
 		p.A.Await(allIsWell)

@@ -2,9 +2,9 @@ package daemon_test
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"os"
-	"slices"
 	"syscall"
 	"testing"
 	"time"
@@ -89,13 +89,18 @@ func TestBrokenCopyIsTold(t *testing.T) {
 	p.A.Fault("write data")
 	const told = "the copy of db on a cannot be used: input/output error. Resync starts automatically once that is repaired."
 	const retired = "the disk of db on a failed too often and is out of service. Repair it, then run: holdfast clear" // on a busy machine that comes first
+	var item *v1.ToDo
 	p.A.Await(func(s *v1.StatusResponse) bool {
 		require.NoError(t, c.Write(0, make([]byte, 4096))) // again and again: the fault may come after the first one
-		return (slices.Contains(s.ToDo, told) || slices.Contains(s.ToDo, retired)) && s.Summary == "If b fails now, db stops until b is back."
+		item = cmp.Or(daemontest.FindToDo(s, "COPY_UNUSABLE", "db", "a"), daemontest.FindToDo(s, "OUT_OF_SERVICE", "db", "a"))
+		return item != nil && s.Summary == "If b fails now, db stops until b is back."
 	})
+	require.Contains(t, []string{told, retired}, item.Text)
 	p.A.Heal()
 	p.A.Clear() // it may have failed so often that it is out of service
-	p.A.Await(func(s *v1.StatusResponse) bool { return s.Redundant && !slices.Contains(s.ToDo, told) })
+	p.A.Await(func(s *v1.StatusResponse) bool {
+		return s.Redundant && daemontest.FindToDo(s, "COPY_UNUSABLE", "db", "a") == nil
+	})
 }
 
 // TestHangingDiskHoldsUpNobody: while the disk of its host does not answer, the guest is served from the other copy, also what it asks for one thing after the other.

@@ -3,7 +3,6 @@ package daemon_test
 import (
 	"bytes"
 	"fmt"
-	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -89,9 +88,9 @@ func copyUnreadable(t *testing.T, level string, fails bool) {
 	p.B.PowerOn()
 	p.A.Await(redundant)
 	named := func(s *v1.StatusResponse) bool {
-		return strings.Contains(strings.Join(s.ToDo, "\n"), "sectors 136 to 143 of db")
+		return daemontest.FindToDo(s, "CORRUPT_SECTORS", "db", "") != nil
 	}
-	p.A.Await(named)
+	require.Contains(t, p.A.AwaitToDo("CORRUPT_SECTORS", "db", "").Text, "sectors 136 to 143 of db")
 	for range 3 {
 		require.Error(t, c.Read(17*4096, read))
 	}

@@ -2,7 +2,6 @@ package daemon_test
 
 import (
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -47,7 +46,7 @@ func testCopyGoesWhereItCanRun(t *testing.T) {
 	require.Contains(t, answer.Msg.Text, "the processors of a and c are incompatible")
 
 	tells := func(s *v1.StatusResponse) bool {
-		return strings.Contains(strings.Join(s.ToDo, "\n"), "the processors of a and b are")
+		return daemontest.FindToDo(s, "UNFIT_FOR_FT", "", "") != nil
 	}
 	status := func() *v1.StatusResponse {
 		s, err := daemontest.Client(p.A.Socket).Status(t.Context(), connect.NewRequest(&v1.StatusRequest{}))
@@ -75,7 +74,7 @@ func testPoolMovesCopyWhereItCanRun(t *testing.T) {
 	c.Start() // it looks at its machine then
 	p.A.Await(func(s *v1.StatusResponse) bool {
 		silent := slices.ContainsFunc(s.Members, func(m *v1.Member) bool { return m.State == v1.Member_SILENT })
-		return len(s.Members) == 5 && !silent && strings.Contains(strings.Join(s.ToDo, "\n"), "c has 4.18.0")
+		return len(s.Members) == 5 && !silent && daemontest.FindToDo(s, "VERSIONS_DIFFER", "", "c") != nil
 	})
 	order := func(o *v1.DoRequest) {
 		answer, err := daemontest.Client(p.A.Socket).Do(t.Context(), connect.NewRequest(o))

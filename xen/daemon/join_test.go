@@ -1,7 +1,6 @@
 package daemon_test
 
 import (
-	"slices"
 	"testing"
 	"time"
 
@@ -119,5 +118,5 @@ func testHostWithoutItsCables(t *testing.T) {
 	p.B.Forget(model.LinkA2)
 	p.B.Start()
 	const want = "b has no address on a1 and a2, although a has one, so replication uses another network. Set it in holdfast.toml on b, then run: systemctl restart holdfastd"
-	p.W.Await(func(s *v1.StatusResponse) bool { return slices.Contains(s.ToDo, want) })
+	require.Equal(t, want, p.W.AwaitToDo("LINK_MISSING", "", "b").Text)
 }

@@ -2,7 +2,6 @@ package daemon_test
 
 import (
 	"slices"
-	"strings"
 	"testing"
 
 	"connectrpc.com/connect"
@@ -38,12 +37,12 @@ func stopNoticed(m *daemontest.Member, name string, others ...*daemontest.Member
 // votesOn reports whether people are told to keep the machine of a member running.
 func votesOn(name string) func(*v1.StatusResponse) bool {
 	return func(s *v1.StatusResponse) bool {
-		return slices.Contains(s.ToDo, name+" has left the pool, but still votes until another member can take over. Keep it running until then.")
+		return daemontest.FindToDo(s, "STILL_VOTES", "", name) != nil
 	}
 }
 
 func onlyMembersVote(s *v1.StatusResponse) bool {
-	return !slices.ContainsFunc(s.ToDo, func(todo string) bool { return strings.Contains(todo, "has left the pool") })
+	return daemontest.FindToDo(s, "STILL_VOTES", "", "") == nil
 }
 
 // TestMemberThatLeftVotesOn: while its successor is down, the pool can still lose another voter, also after all daemons have started anew.

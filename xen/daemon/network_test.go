@@ -33,7 +33,7 @@ func testCarriesNoLongerThanNeeded(t *testing.T) {
 	p.B.Stop()
 	p.A.Host.Unplug(false)
 	p.A.Await(func(s *v1.StatusResponse) bool {
-		return !strings.Contains(strings.Join(s.ToDo, " "), "network on a is down")
+		return daemontest.FindToDo(s, "GUEST_NETWORK_DOWN", "", "a") == nil
 	})
 	p.B.Start()
 	carries(false)
@@ -82,7 +82,7 @@ func testBrokenNetworkIsRedirected(t *testing.T) {
 	require.Equal(t, 1, told("redirected"))
 	for _, m := range []*daemontest.Member{p.A, p.W} {
 		m.Await(func(s *v1.StatusResponse) bool {
-			return len(s.ToDo) == 1 && strings.Contains(s.ToDo[0], "network on a is down") && !s.Redundant && strings.Contains(s.Summary, "If b fails now, clients cannot reach db")
+			return len(s.ToDo) == 1 && daemontest.FindToDo(s, "GUEST_NETWORK_DOWN", "", "a") != nil && !s.Redundant && strings.Contains(s.Summary, "If b fails now, clients cannot reach db")
 		})
 	}
 	p.A.Stop()

@@ -2,7 +2,6 @@ package daemon_test
 
 import (
 	"errors"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -79,9 +78,7 @@ func testTwinThatNeverFits(t *testing.T) {
 	p.B.Host.Fail(memory.Configuring, always)
 	p.A.Protect("db", "ft")
 	awaitEventText(t, p.B, "twin-failed")
-	require.Eventually(t, func() bool {
-		return strings.Contains(strings.Join(p.B.Status().GetToDo(), "\n"), "does not take a checkpoint: "+memory.ErrTold.Error())
-	}, time.Minute, 20*time.Millisecond)
+	require.Contains(t, p.B.AwaitToDo("COPY_UNUSABLE", "db", "b").Text, "does not take a checkpoint: "+memory.ErrTold.Error())
 	answers(t, p, "db")
 	p.B.Host.Fail(memory.Configuring, 0)
 	p.A.Await(oneRedundantVM)

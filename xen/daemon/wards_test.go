@@ -2,7 +2,6 @@ package daemon_test
 
 import (
 	"math"
-	"slices"
 	"testing"
 
 	"connectrpc.com/connect"
@@ -38,9 +37,9 @@ func testNoMemoryForAllWards(t *testing.T) {
 	p.A.Protect("mail", "restart")
 	for _, m := range []*daemontest.Member{p.B, p.W} {
 		m.Await(func(s *v1.StatusResponse) bool {
-			return !s.Redundant && s.Summary == "If a fails now, mail stops: b could not boot it." &&
-				slices.Contains(s.ToDo, "b could not boot mail: 10 MiB of memory are free, and the VMs that would fail over need 12 MiB. Fix that on b.")
+			return !s.Redundant && s.Summary == "If a fails now, mail stops: b could not boot it."
 		})
+		require.Equal(t, "b could not boot mail: 10 MiB of memory are free, and the VMs that would fail over need 12 MiB. Fix that on b.", m.AwaitToDo("UNBOOTABLE", "mail", "b").Text)
 	}
 	p.B.Host.Change(func(m *hypervisor.Machine) { m.Free = 1 << 30 })
 	p.B.Await(func(s *v1.StatusResponse) bool { return s.Redundant })

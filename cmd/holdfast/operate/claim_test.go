@@ -3,8 +3,6 @@ package operate
 import (
 	"os"
 	"path/filepath"
-	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -40,10 +38,12 @@ func (g *diskGuest) loseClaims(m *daemontest.Member) {
 	require.NoError(g.t, os.Remove(filepath.Join(m.Copies("db"), "..", "..", "claims.json")))
 }
 
-func (g *diskGuest) awaitAdvice(text string) {
+func (g *diskGuest) awaitAdvice(code string) (item *v1.ToDo) {
 	g.W.Await(func(s *v1.StatusResponse) bool {
-		return !s.Redundant && slices.ContainsFunc(s.ToDo, func(item string) bool { return strings.Contains(item, text) })
+		item = daemontest.FindToDo(s, code, "db", "")
+		return !s.Redundant && item != nil
 	})
+	return item
 }
 
 func TestRenamedDeviceIsFollowed(t *testing.T) {
@@ -120,7 +120,7 @@ func TestUnrecognizedDeviceWaitsForAnOperator(t *testing.T) {
 	} {
 		daemontest.RunVirtual(t, name, func(t *testing.T) {
 			g := withDaemonDown(t, func(g *diskGuest) { g.replace(g.image) })
-			g.awaitAdvice("holdfast claim db DEVICE --on a")
+			require.Contains(t, g.awaitAdvice("DEVICE_UNRECOGNIZED").Command, "holdfast claim db DEVICE --on a")
 			time.Sleep(time.Minute)
 			require.Len(t, g.W.Status().ToDo, 1)
 			answer(t, g)
@@ -135,7 +135,7 @@ func TestImageThatIsMovedIntoPlaceIsAChangeFromDom0(t *testing.T) {
 			g := stoppedGuest(t, "ha")
 			m := map[string]*daemontest.Member{"a": g.A, "b": g.B}[on]
 			g.replace(g.copyOn(m))
-			g.awaitAdvice("keep-copy db --on " + on)
+			require.Contains(t, g.awaitAdvice("DISK_CHANGED").Text, "keep-copy db --on "+on)
 			succeeds(t, m, "keep-copy", "db", "--on", on, "--confirm", "db")
 			g.serves(m, strangersData)
 		})
@@ -150,7 +150,7 @@ func TestFileInTheWayOfACopyStays(t *testing.T) {
 		require.NoError(t, os.MkdirAll(g.B.Copies("db"), 0o700))
 		g.fill(g.copyOn(g.B), "X", diskBlocks)
 		succeeds(t, g.A, "protect", "db", "ha", "--from", configWithDisk(t, "db", g.image), "--boot", "--when-ready", "--no-wait")
-		g.awaitAdvice("is in the way")
+		require.Contains(t, g.awaitAdvice("COPY_UNUSABLE").Text, "is in the way")
 		require.Equal(t, strangersData, g.holds(g.copyOn(g.B)))
 		require.NoError(t, os.Rename(g.copyOn(g.B), g.image+".mine"))
 		g.serves(g.A, blocks{"A": diskBlocks})
@@ -163,7 +163,7 @@ func TestImageThatIsReplacedUnderARunningVMIsReported(t *testing.T) {
 		g := newDiskGuest(t, daemontest.Start(t), "ha")
 		g.replace(g.image)
 		succeeds(t, g.A, "stop", "db")
-		g.awaitAdvice("keep-copy db --on b")
+		require.Contains(t, g.awaitAdvice("DISK_CHANGED").Text, "keep-copy db --on b")
 		require.Equal(t, strangersData, g.holds(g.image))
 	})
 }
@@ -201,7 +201,7 @@ func TestNewDeviceOfAStoppedVMIsResynced(t *testing.T) {
 		g.image += ".blank"
 		g.fill(g.image, "\x00", diskBlocks)
 		succeeds(t, g.A, "claim", "db", g.image, "--on", "a", "--confirm", "db")
-		g.awaitAdvice("Start the VM from its other copy")
+		require.Contains(t, g.awaitAdvice("COPY_UNUSABLE").Text, "Start the VM from its other copy")
 		require.Contains(t, succeeds(t, g.A, "keep-copy", "db", "--on", "a", "--dry-run"), "REPLACED")
 		require.Contains(t, isRefused(t, g.W, "forget", "db", "--confirm", "db"), "Start the VM once")
 		succeeds(t, g.A, "start", "db")
@@ -215,7 +215,8 @@ func TestStopDoesNotConfirmAReusedDevice(t *testing.T) {
 		g := newDiskGuest(t, daemontest.Start(t), "ha")
 		g.B.Stop()
 		g.W.Stop()
-		awaitToDoWith(g.A, "declare-dead b")
+		g.A.Await(func(s *v1.StatusResponse) bool { return !s.Majority })
+		require.Contains(t, g.A.AwaitToDo("UNREACHABLE", "", "b").Text, "declare-dead b")
 		succeeds(t, g.A, "declare-dead", "b", "--confirm", "b")
 		g.B.Start()
 		g.W.Start()

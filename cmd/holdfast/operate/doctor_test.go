@@ -37,7 +37,7 @@ func TestDoctorJudgesASimulatedPoolWithoutThisMachine(t *testing.T) {
 		assert.Equal(t, map[string]v1.Finding_Severity{
 			"members": passed, "witness": passed, "links": passed, "mtu": passed, "versions": passed, "clocks": passed,
 			"dom0-memory": simulated, "capacity": simulated, "write-cache": simulated, "free-space": simulated, "qualification": simulated,
-			"notifications": v1.Finding_WARNING, "drill": v1.Finding_ADVICE, "output-lease": simulated,
+			"notifications": v1.Finding_WARNING, "drill": v1.Finding_ADVICE, "output-lease": simulated, "backups": v1.Finding_NOT_APPLICABLE,
 		}, findings(t, p.W.Socket))
 
 		out, _, code := holdfast(t, p.A.Socket, "doctor")

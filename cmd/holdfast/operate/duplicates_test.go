@@ -76,7 +76,7 @@ func TestDuplicateNameOfAMixedPoolCanBeResolved(t *testing.T) {
 				m.Stop()
 				m.Start()
 				time.Sleep(10 * time.Second)
-				awaitToDoWith(m, "two VMs are named db. Commands know the second one as db@2")
+				require.Contains(t, m.AwaitToDo("DUPLICATE", "", "").Text, "two VMs are named db. Commands know the second one as db@2")
 				require.False(t, m.Status().Redundant)
 			}
 			words := strings.Fields(command)
@@ -132,7 +132,7 @@ func TestDuplicateDeviceCanBeResolved(t *testing.T) {
 		definition.Disks.Identity = identity
 		write(model.Order{Kind: model.OrderDocument})
 
-		awaitToDoWith(s.B, "db and web both use "+s.A.Image("web"))
+		require.Contains(t, s.B.AwaitToDo("DUPLICATE", "", "").Text, "db and web both use "+s.A.Image("web"))
 		succeeds(t, s.B, "stop", "web")
 		succeeds(t, s.B, "forget", "web", "--force", "--confirm", "web")
 		awaitNothingToDo(s.B, 1)

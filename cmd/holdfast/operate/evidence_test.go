@@ -5,7 +5,6 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
-	"slices"
 	"testing"
 	"time"
 
@@ -79,7 +78,7 @@ func TestLateRecoveryCopyOfAStoppedVMIsAToDo(t *testing.T) {
 		succeeds(t, s.A, "stop", "db")
 		const todo = "db is off, and its recovery copy on c may lack its last writes. Check the link to c, and its disk."
 		for _, m := range []*daemontest.Member{s.A, s.W} {
-			m.Await(func(s *v1.StatusResponse) bool { return slices.Contains(s.ToDo, todo) })
+			require.Equal(t, todo, m.AwaitToDo("RECOVERY_BEHIND", "db", "c").Text)
 		}
 		s.C.PowerOn()
 		s.W.Await(func(s *v1.StatusResponse) bool { return len(s.ToDo) == 0 })

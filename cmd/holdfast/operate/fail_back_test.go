@@ -3,13 +3,11 @@ package operate
 import (
 	"errors"
 	"math/rand/v2"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
-	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
 )
 
@@ -41,20 +39,17 @@ func TestStatusSaysWhatKeepsAVMFromFailingBack(t *testing.T) {
 		s := newTwoSites(t)
 		s.loseSite()
 		s.regainSite()
-		awaitToDo := func(text string) {
-			s.C.Await(func(s *v1.StatusResponse) bool { return strings.Contains(strings.Join(s.ToDo, "\n"), text) })
-		}
 		succeeds(t, s.C, "recovery", "add", "db", "--rpo", "5s", "--bandwidth", "128kbit", "--when-ready")
 		data, c := make([]byte, diskBlocks*blockBytes), s.dial(s.C)
 		_, _ = rand.NewChaCha8([32]byte{}).Read(data)
 		require.NoError(t, errors.Join(c.Write(0, data), c.Close()))
-		awaitToDo("the recovery copy of db on a is older than its target")
+		require.Contains(t, s.C.AwaitToDo("RECOVERY_LATE", "db", "a").Text, "the recovery copy of db on a is older than its target")
 
 		succeeds(t, s.C, "recovery", "add", "db", "--bandwidth", "100mbit")
 		succeeds(t, s.C, "stop", "db")
-		awaitToDo("db is off on its recovery host c, and can return to a only while it runs. Start it first: holdfast start db")
+		require.Contains(t, s.C.AwaitToDo("FAILED_OVER_OFF", "db", "c").Text, "db is off on its recovery host c, and can return to a only while it runs. Start it first: holdfast start db")
 		succeeds(t, s.C, "start", "db")
-		awaitToDo("holdfast fail-back db")
+		require.Contains(t, s.C.AwaitToDo("CAN_FAIL_BACK", "db", "c").Command, "holdfast fail-back db")
 	})
 }
 

@@ -85,9 +85,7 @@ func TestNewVMAtTheRecoverySite(t *testing.T) {
 
 		s.A.PowerOff()
 		s.B.PowerOff()
-		s.C.Await(func(s *v1.StatusResponse) bool {
-			return strings.Contains(strings.Join(s.ToDo, ""), "holdfast recovery start db")
-		})
+		require.Equal(t, "holdfast recovery start db", s.C.AwaitToDo("SITE_LOST", "db", "c").Command)
 		succeeds(t, s.C, "declare-dead", "a", "--confirm", "a")
 		restore(0, "rescued", "--level", "none")
 		require.Contains(t, restore(exitRefused, "db"), `"holdfast stop db --no-wait" and "holdfast forget db --force"`)

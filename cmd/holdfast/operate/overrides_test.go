@@ -8,14 +8,20 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
 )
 
-func awaitToDoWith(m *daemontest.Member, text string) {
-	m.Await(func(s *v1.StatusResponse) bool { return strings.Contains(strings.Join(s.ToDo, "\n"), text) })
+// requireDropped waits for the to-do about the dropped VM web, and checks what it says once the running members have all reported.
+func requireDropped(t *testing.T, m *daemontest.Member, text string) {
+	t.Helper()
+	m.AwaitToDo("DROPPED", "web", "")
+	require.EventuallyWithT(t, func(t *assert.CollectT) {
+		assert.Contains(t, daemontest.FindToDo(m.Status(), "DROPPED", "web", "").GetText(), text)
+	}, time.Minute, 100*time.Millisecond)
 }
 
 func awaitNothingToDo(m *daemontest.Member, vms int) {
@@ -76,12 +82,12 @@ func TestDroppedVMIsNotProtectedFromOutdatedData(t *testing.T) {
 		s.overrideOnC(s.B, s.W)
 
 		s.A.PowerOn() // it has missed the failover, and takes its own disk for the newest
-		awaitToDoWith(s.C, "has not been confirmed by b")
+		requireDropped(t, s.C, "has not been confirmed by b")
 		require.Contains(t, agrees(t, s.A, exitRefused, protect...), "may lack some of its writes")
 
 		s.B.PowerOn()
 		s.W.PowerOn()
-		awaitToDoWith(s.A, "Its newest data is on b")
+		requireDropped(t, s.A, "Its newest data is on b")
 		require.Contains(t, succeeds(t, s.C, "events"), "An override dropped web")
 		s.A.Stop()
 		s.A.Start()
@@ -111,7 +117,7 @@ func TestGuestOfADroppedVMIsFenced(t *testing.T) {
 		s.A.Await(func(s *v1.StatusResponse) bool { return find(s, "web").GetState() == v1.VM_REDUNDANT })
 
 		s.C.Start()
-		awaitToDoWith(s.A, s.A.Image("web")+". To add it again")
+		requireDropped(t, s.A, s.A.Image("web")+". To add it again")
 		require.Nil(t, s.A.Host.Guest("web"))
 		succeeds(t, s.A, protect...)
 		s.C.Await(func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Vms) == 2 })
@@ -135,9 +141,9 @@ func TestOverrideNamesWhatAnotherMemberKnows(t *testing.T) {
 		require.Contains(t, dryRun, "web   is DROPPED")
 		require.Contains(t, dryRun, "old   is back in the pool")
 		require.Contains(t, dryRun, "db   is ROLLED BACK: c has missed its stop")
-		for _, text := range []string{"dropped web", "brought back old", "rolled back db"} {
-			awaitToDoWith(s.C, text)
-		}
+		s.C.AwaitToDo("DROPPED", "web", "")
+		s.C.AwaitToDo("REVIVED", "old", "")
+		s.C.AwaitToDo("ROLLED_BACK", "db", "")
 
 		require.Contains(t, succeeds(t, s.C, "clear"), "is accepted")
 		s.A.PowerOn()

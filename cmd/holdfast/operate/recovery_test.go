@@ -5,7 +5,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
@@ -189,9 +188,7 @@ func TestAfterSiteLoss(t *testing.T) {
 		awaitRecovery(s.C, v1.Recovery_ON_TARGET)
 		s.B.PowerOff()
 		s.A.PowerOff()
-		s.C.Await(func(s *v1.StatusResponse) bool {
-			return strings.Contains(strings.Join(s.ToDo, ""), "holdfast recovery start db")
-		})
+		require.Equal(t, "holdfast recovery start db", s.C.AwaitToDo("SITE_LOST", "db", "c").Command)
 		succeeds(t, s.C, "declare-dead", "a", "--confirm", "a")
 		succeeds(t, s.C, "recovery", "start", "db", "--confirm", "db")
 		s.writes(s.C, "C", diskBlocks)

@@ -3,7 +3,6 @@ package operate
 import (
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
@@ -91,22 +90,18 @@ func TestStatusTellsOfTheNeighbourhood(t *testing.T) {
 
 func testStatusTellsOfTheNeighbourhood(t *testing.T) {
 	p := daemontest.Start(t)
-	told := func(m *daemontest.Member, text string) {
-		t.Helper()
-		m.Await(func(s *v1.StatusResponse) bool { return strings.Contains(strings.Join(s.ToDo, "\n"), text) })
-	}
 	p.B.Stop()
 	p.B.Clock = func() time.Time { return time.Now().Add(-2 * time.Hour) }
 	p.B.Host.Change(func(m *hypervisor.Machine) { m.Xen = "4.19.1" })
 	p.B.Start()
-	told(p.A, "the clocks of a and b differ by 2h0m0s")
-	told(p.B, "the clocks of b and a differ by 2h0m0s")
-	told(p.W, "a has Xen 4.17.5 and b has 4.19.1")
+	require.Contains(t, p.A.AwaitToDo("CLOCK_SKEW", "", "b").Text, "the clocks of a and b differ by 2h0m0s")
+	require.Contains(t, p.B.AwaitToDo("CLOCK_SKEW", "", "a").Text, "the clocks of b and a differ by 2h0m0s")
+	require.Contains(t, p.W.AwaitToDo("VERSIONS_DIFFER", "", "b").Text, "a has Xen 4.17.5 and b has 4.19.1")
 
 	p.B.Stop()
 	p.B.SetUpAnew()
 	p.B.Start()
-	told(p.A, "is not b: it belongs to another pool")
+	require.Contains(t, p.A.AwaitToDo("STRANGER", "", "b").Text, "is not b: it belongs to another pool")
 	out, _, code := holdfast(t, p.A.Socket, "events")
 	require.Zero(t, code)
 	require.Contains(t, out, "is not b: it belongs to another pool or was reinstalled.")

@@ -4,7 +4,6 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
@@ -174,14 +173,16 @@ func TestStoppedVMWhoseCopyIsDeleted(t *testing.T) {
 		succeeds(t, g.B, "stop", "db")
 		require.NoError(t, os.RemoveAll(g.B.Copies("db")))
 		named := func(s *v1.StatusResponse) bool {
-			return s.Summary == "db is off and has no usable copy now." && strings.Contains(strings.Join(s.ToDo, "\n"), "on b cannot be used: its files are missing")
+			return s.Summary == "db is off and has no usable copy now." && daemontest.FindToDo(s, "COPY_UNUSABLE", "db", "b") != nil
 		}
 		g.W.Await(named)
+		require.Contains(t, g.W.AwaitToDo("COPY_UNUSABLE", "db", "b").Text, "its files are missing")
 
 		g.A.PowerOn() // the attempt to resync it makes a blank copy on b
 		time.Sleep(5 * time.Second)
 		restart(g.B)
 		g.W.Await(named)
+		require.Contains(t, g.W.AwaitToDo("COPY_UNUSABLE", "db", "b").Text, "its files are missing")
 		require.Equal(t, blocks{"A": diskBlocks}, g.holds(g.image))
 	})
 }

@@ -106,16 +106,25 @@ func (w *view) memberToDo(m *v1.Member) (items []todo.Item) {
 			"the sectors are readable again once they are rewritten.", corrupt[vm], m.Name, vm)
 		items = append(items, todo.CorruptSectors.Item(vm, m.Name, text))
 	}
-	for _, component := range m.OutOfService {
-		if component == "host" {
-			text := "host " + m.Name + " is out of service after a failure, and its copies are not resynced. Repair it, then run: holdfast clear"
-			items = append(items, todo.OutOfService.Item("", m.Name, text))
-			continue
+	for _, health := range w.pool.Parts() {
+		if health.Retired && health.Node == id {
+			items = append(items, w.retiredToDo(health.Part, m.Name))
 		}
-		text := fmt.Sprintf("the %s on %s failed too often and is out of service. Repair it, then run: holdfast clear", component, m.Name)
-		items = append(items, todo.OutOfService.Item("", m.Name, text))
 	}
 	return items
+}
+
+// retiredToDo returns the item for a host, or a component of it, that is out of service.
+func (w *view) retiredToDo(part pool.Part, host string) todo.Item {
+	vm := ""
+	if part.VM != 0 {
+		vm = w.node.VMName(part.VM)
+	}
+	text := fmt.Sprintf("the %s on %s failed too often and is out of service.", w.componentName(part), host)
+	if part.Component == model.ComponentHost {
+		text = "host " + host + " is out of service after a failure, and its copies are not resynced."
+	}
+	return todo.OutOfService.Item(vm, host, text+" Repair it, then run: holdfast clear")
 }
 
 // silentAdvice says what to do about a member that this one does not hear.

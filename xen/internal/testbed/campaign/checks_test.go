@@ -1,6 +1,8 @@
 package campaign
 
 import (
+	"cmp"
+	"syscall"
 	"testing"
 	"time"
 
@@ -12,27 +14,26 @@ import (
 )
 
 func TestOnlyAFittingToDoExcusesAVM(t *testing.T) {
-	const (
-		other = "the copy of db.new on b cannot be used: no space."
-		own   = "split brain: the copy of db on b has writes that the one on a lacks."
-	)
+	other := &v1.ToDo{Code: todo.CopyUnusable.Code, Vm: "db.new", Member: "b"}
+	own := &v1.ToDo{Code: todo.SplitBrain.Code, Vm: "db", Member: "b"}
 	for name, c := range map[string]struct {
 		state                       v1.VM_State
 		redundant, down, rolledBack bool
-		todo, rule                  string
+		todo                        *v1.ToDo
+		rule                        string
 	}{
 		"all is well":                  {state: v1.VM_REDUNDANT, redundant: true},
 		"one copy, named":              {state: v1.VM_ONE_COPY, todo: own},
 		"one copy, another VM named":   {state: v1.VM_ONE_COPY, todo: other, rule: RuleStuck},
-		"down, its host is gone":       {state: v1.VM_NOT_KNOWN, down: true, todo: "c is unreachable. Check its power and its cables."},
-		"down, its host is there":      {state: v1.VM_NOT_KNOWN, down: true, todo: "b is unreachable. Check its power and its cables.", rule: RuleStuck},
+		"down, its host is gone":       {state: v1.VM_NOT_KNOWN, down: true, todo: &v1.ToDo{Code: todo.Unreachable.Code, Member: "c"}},
+		"down, its host is there":      {state: v1.VM_NOT_KNOWN, down: true, todo: &v1.ToDo{Code: todo.Unreachable.Code, Member: "b"}, rule: RuleStuck},
 		"down, and said to be fine":    {state: v1.VM_REDUNDANT, redundant: true, down: true, todo: own, rule: RuleRedundant},
-		"one copy, only mentioned":     {state: v1.VM_ONE_COPY, todo: "db is slow at level ft.", rule: RuleStuck},
-		"one copy, a fault that ended": {state: v1.VM_ONE_COPY, todo: "the copy of db on b cannot be used: input/output error.", rule: RuleStuck},
-		"one copy, its disk retired":   {state: v1.VM_ONE_COPY, todo: "the disk on b is out of service. Run: holdfast clear"},
-		"one copy, another retired":    {state: v1.VM_ONE_COPY, todo: "the disk on c is out of service. Run: holdfast clear", rule: RuleStuck},
-		"one copy, no witness":         {state: v1.VM_ONE_COPY, todo: "Add one: holdfast invite witness NAME", rule: RuleStuck},
-		"rolled back, only mentioned":  {state: v1.VM_ONE_COPY, rolledBack: true, todo: "b could not boot db.", rule: RuleStale},
+		"one copy, only mentioned":     {state: v1.VM_ONE_COPY, todo: &v1.ToDo{Code: todo.UnfitForFT.Code, Vm: "db"}, rule: RuleStuck},
+		"one copy, a fault that ended": {state: v1.VM_ONE_COPY, todo: &v1.ToDo{Code: todo.CopyUnusable.Code, Vm: "db", Member: "b", Text: syscall.EIO.Error()}, rule: RuleStuck},
+		"one copy, its disk retired":   {state: v1.VM_ONE_COPY, todo: &v1.ToDo{Code: todo.OutOfService.Code, Member: "b"}},
+		"one copy, another retired":    {state: v1.VM_ONE_COPY, todo: &v1.ToDo{Code: todo.OutOfService.Code, Member: "c"}, rule: RuleStuck},
+		"one copy, no witness":         {state: v1.VM_ONE_COPY, todo: &v1.ToDo{Code: todo.NoWitness.Code}, rule: RuleStuck},
+		"rolled back, only mentioned":  {state: v1.VM_ONE_COPY, rolledBack: true, todo: &v1.ToDo{Code: todo.Unbootable.Code, Vm: "db", Member: "b"}, rule: RuleStale},
 		"rolled back, named":           {state: v1.VM_ONE_COPY, rolledBack: true, todo: own},
 		"rolled back, without a word":  {state: v1.VM_REDUNDANT, redundant: true, rolledBack: true, todo: other, rule: RuleStale},
 	} {
@@ -46,7 +47,7 @@ func TestOnlyAFittingToDoExcusesAVM(t *testing.T) {
 			db.current.kept[x], db.current.required[x] = true, true
 			db.current.continueFrom(&guest{ctx: t.Context()})
 		}
-		s := &v1.StatusResponse{Redundant: c.redundant, ToDo: []string{c.todo}, Vms: []*v1.VM{{Name: "db", Level: "ha", RunsOn: "a", OtherCopy: "b", State: c.state}}}
+		s := &v1.StatusResponse{Redundant: c.redundant, ToDoItems: []*v1.ToDo{cmp.Or(c.todo, &v1.ToDo{})}, Vms: []*v1.VM{{Name: "db", Level: "ha", RunsOn: "a", OtherCopy: "b", State: c.state}}}
 		rule, text := w.unexplained(s, time.Time{})
 		assert.Equal(t, c.rule, rule, "%s: %s", name, text)
 	}

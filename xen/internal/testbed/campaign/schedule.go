@@ -131,4 +131,4 @@ func (w *world) demandBackups(s *v1.StatusResponse) {
 }
 
 // isAboutBackup reports whether a to-do is one that explains nothing but a missing backup.
-func isAboutBackup(todo string) bool { return strings.HasPrefix(todo, "the backup of ") }
+func isAboutBackup(item *v1.ToDo) bool { return strings.HasPrefix(item.Code, "BACKUP_") }

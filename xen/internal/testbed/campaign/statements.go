@@ -3,6 +3,7 @@ package campaign
 import (
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"holdfast/engine/model"
@@ -25,6 +26,20 @@ func (w *world) accountRemoval(c *command, v *vm, check func(*command, *vm)) fun
 			check(c, v)
 		}
 	}
+}
+
+// wordsOf returns the words of a message without their punctuation.
+func wordsOf(text string) []string {
+	words := strings.Fields(text)
+	for i, word := range words {
+		words[i] = strings.Trim(word, `.,:;()"`)
+	}
+	return words
+}
+
+// mentions reports whether a message has one of some words.
+func mentions(text string, words ...string) bool {
+	return slices.ContainsFunc(wordsOf(text), func(word string) bool { return word != "" && slices.Contains(words, word) })
 }
 
 // namedPaths returns the files and folders of a machine that a command's output names.

@@ -10,30 +10,17 @@ import (
 	"time"
 
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/core/todo"
 )
 
 // This file judges whether the to-dos of a pool without faults account for all that is wrong with it.
-
-// wordsOf returns the words of a message without their punctuation.
-func wordsOf(text string) []string {
-	words := strings.Fields(text)
-	for i, word := range words {
-		words[i] = strings.Trim(word, `.,:;()"`)
-	}
-	return words
-}
-
-// mentions reports whether a message has one of some words.
-func mentions(text string, words ...string) bool {
-	return slices.ContainsFunc(wordsOf(text), func(word string) bool { return word != "" && slices.Contains(words, word) })
-}
 
 // unexplained returns what is wrong that a member's status does not account for, and the rule that this violates.
 func (w *world) unexplained(s *v1.StatusResponse, healed time.Time) (rule, text string) {
 	if s == nil {
 		return RuleStuck, "a member does not answer"
 	}
-	s.ToDo = slices.DeleteFunc(s.ToDo, isAboutBackup)
+	s.ToDoItems = slices.DeleteFunc(s.ToDoItems, isAboutBackup)
 	for _, v := range s.Vms {
 		known := w.vm(v.Name)
 		down := v.State != v1.VM_OFF && (!known.answered.After(healed) || time.Since(known.answered) > detectionTime)
@@ -44,54 +31,61 @@ func (w *world) unexplained(s *v1.StatusResponse, healed time.Time) (rule, text 
 			return RuleStale, fmt.Sprintf("%s runs without %s, and no to-do of %s says so", v.Name, describe(lacks), s.By)
 		}
 		impaired := down || v.State == v1.VM_ONE_COPY || v.OffWithOneCopy
-		if impaired && !slices.ContainsFunc(s.ToDo, func(todo string) bool { return w.helps(todo, s, v) }) {
+		if impaired && !slices.ContainsFunc(s.ToDoItems, func(item *v1.ToDo) bool { return w.helps(item, s, v) }) {
 			return RuleStuck, fmt.Sprintf("%s does not answer or has one copy, and no to-do of %s would help it", v.Name, s.By)
 		}
 	}
 	if name := w.vanished(s); name != "" {
 		return RuleUntrue, fmt.Sprintf("nobody has removed %s, but it is neither in the status of %s nor in a to-do", name, s.By)
 	}
-	if !s.Redundant && len(s.ToDo) == 0 {
+	if !s.Redundant && len(s.ToDoItems) == 0 {
 		return RuleStuck, s.By + " does not say REDUNDANT, and names no to-do"
 	}
 	return "", ""
 }
 
 // helps reports whether a to-do is about what keeps a VM from running with two copies.
-func (w *world) helps(todo string, s *v1.StatusResponse, v *v1.VM) bool {
-	onItsHost := mentions(todo, append([]string{v.RunsOn, v.OtherCopy}, v.DivergedOn...)...)
+func (w *world) helps(item *v1.ToDo, s *v1.StatusResponse, v *v1.VM) bool {
+	hosts := append([]string{v.RunsOn, v.OtherCopy}, v.DivergedOn...)
+	onItsHost := item.Member != "" && slices.Contains(hosts, item.Member)
 	other := w.named(v.OtherCopy)
 	needsNewHost := other == nil || !w.belongs(other)
-	switch subject, _, _ := strings.Cut(todo, " is "); {
-	case strings.Contains(todo, syscall.EIO.Error()), strings.Contains(todo, syscall.ENOSPC.Error()):
+	switch known := w.vm(v.Name); {
+	case quotesInjectedError(item):
 		return false // those faults have ended
-	case strings.Contains(todo, "the log is incomplete"):
-		return !s.Majority && w.restoresPreventQuorum(todo)
-	case strings.Contains(todo, "was set aside"):
+	case todo.Is(item, todo.LogIncomplete):
+		return !s.Majority && w.restoresPreventQuorum(s)
+	case todo.Is(item, todo.CopySetAside):
 		return false // it is about a former copy
-	case mentions(todo, "claim") && w.mustRecognize(w.vm(v.Name)) && mentions(todo, w.vm(v.Name).current.host.name()):
+	case todo.Is(item, todo.DeviceUnrecognized) && w.mustRecognize(known) && item.Member == known.current.host.name():
 		return false
-	case mentions(todo, v.Name):
-		return onItsHost || mentions(todo, "holdfast")
-	case strings.Contains(todo, "unreachable"):
-		m := w.named(subject)
+	case item.Vm != "":
+		return item.Vm == v.Name && (onItsHost || item.Command != "")
+	case todo.Is(item, todo.Unreachable, todo.OffForMaintenance):
+		m := w.named(item.Member)
 		reinstalled := m == nil || !w.belongs(m)
 		return reinstalled && (onItsHost || needsNewHost || !s.Majority)
-	case strings.Contains(todo, "out of service"):
-		aboutAnotherVM := mentions(todo, slices.Collect(maps.Keys(w.vms))...)
-		return !aboutAnotherVM && (onItsHost || needsNewHost)
+	case todo.Is(item, todo.OutOfService):
+		return onItsHost || needsNewHost
+	case todo.Is(item, todo.CannotLeave):
+		return onItsHost && v.State == v1.VM_OFF
 	}
-	return strings.Contains(todo, "holdfast invite host") && needsNewHost
+	return todo.Is(item, todo.OneHost) && needsNewHost
 }
 
-// restoresPreventQuorum reports whether the voters that a to-do names were restored from images. A single one is enough only together
+// quotesInjectedError reports whether a to-do of any kind passes on an error of the plan's own disk faults.
+func quotesInjectedError(item *v1.ToDo) bool {
+	return strings.Contains(item.Text, syscall.EIO.Error()) || strings.Contains(item.Text, syscall.ENOSPC.Error())
+}
+
+// restoresPreventQuorum reports whether the voters that the to-dos name were restored from images. A single one is enough only together
 // with a reinstalled member: see docs/limits.md.
-func (w *world) restoresPreventQuorum(todo string) bool {
-	voters, _, _ := strings.Cut(todo, ", as after")
+func (w *world) restoresPreventQuorum(s *v1.StatusResponse) bool {
 	named, reinstalled := 0, false
 	for _, m := range w.machines {
 		reinstalled = reinstalled || m.former != ""
-		if !mentions(voters, m.name()) {
+		namesIt := func(item *v1.ToDo) bool { return todo.Is(item, todo.LogIncomplete) && item.Member == m.name() }
+		if !slices.ContainsFunc(s.ToDoItems, namesIt) {
 			continue
 		}
 		if !m.reverted {
@@ -110,7 +104,7 @@ func (w *world) vanished(s *v1.StatusResponse) string {
 			continue
 		}
 		listed := slices.ContainsFunc(s.Vms, func(v *v1.VM) bool { return v.Name == name })
-		if !listed && !mentions(strings.Join(s.ToDo, "\n"), name) {
+		if !listed && !slices.ContainsFunc(s.ToDoItems, func(item *v1.ToDo) bool { return item.Vm == name }) {
 			return name
 		}
 	}
@@ -128,14 +122,18 @@ func (w *world) accountClear(c *command) func() {
 	}
 }
 
+// aboutKeptWrites are the to-dos that tell an operator that the copies of a VM may have different writes.
+var aboutKeptWrites = []*todo.Kind{
+	todo.SplitBrain, todo.DiskChanged, todo.StaleCopy, todo.StaleWhileOff, todo.RecoveryBehind,
+	todo.CopySetAside, todo.OrphanedDisks, todo.DeviceUnrecognized, todo.DroppedEarlier,
+}
+
 // unreportedRollback returns the writes that a VM runs without, unless the operator is told where they are. Nobody can tell that of a
 // machine that is no member.
 func (w *world) unreportedRollback(s *v1.StatusResponse, v *vm) []*write {
 	lacks := v.rolledBack()
-	reportsKeptCopy := func(todo string) bool {
-		return mentions(todo, v.name) && mentions(todo, "writes", "discard-copy", "keep-copy", "force-start", "unclaim")
-	}
-	if len(lacks) == 0 || slices.ContainsFunc(s.ToDo, reportsKeptCopy) {
+	reportsKeptCopy := func(item *v1.ToDo) bool { return item.Vm == v.name && todo.Is(item, aboutKeptWrites...) }
+	if len(lacks) == 0 || slices.ContainsFunc(s.ToDoItems, reportsKeptCopy) {
 		return nil
 	}
 	members := slices.DeleteFunc(slices.Clone(w.machines), func(m *machine) bool { return !w.belongs(m) })
