@@ -183,7 +183,7 @@ func (p *parts) openCluster(cfg *Config) (err error) {
 		Founding: func() model.Order { return p.firstSettings(cfg) },
 		Clock:    cfg.Clock, Key: cfg.Key, Boot: cfg.Boot, Silence: cfg.Silence, Poll: cfg.Poll, Network: cfg.Network, Cable: cfg.Cable,
 		Throttle: p.volumes.Throttle, Message: p.guests.Receive, Stream: stream, Recovery: p.guests.ServeRecovery,
-		Peers: cfg.Peers,
+		Peers: cfg.Peers, HasGroup: func(name string) bool { return p.placement.Policies().HasGroup(name) },
 	})
 	if err != nil {
 		return err

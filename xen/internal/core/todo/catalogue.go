@@ -41,6 +41,8 @@ var (
 	UnfitForFT       = define("UNFIT_FOR_FT", "The configuration of {vm}, or the processors of its hosts, do not suit level ft.")
 	UnmanagedDomain  = define("UNMANAGED_DOMAIN", "{vm} was started on {member} outside Holdfast.")
 	UnmanagedDevice  = define("UNMANAGED_DEVICE", "A device was attached to {vm} on {member} outside Holdfast.")
+	Asleep           = define("ASLEEP", "The guest of {vm} has suspended itself to RAM on {member}.")
+	NameUnusable     = define("NAME_UNUSABLE", "Xen cannot boot {vm} under its name. Restore a backup under another one.").resolvedBy("backup {vm} FILE")
 	Duplicate        = define("DUPLICATE", "{vm} has the name or a device of another VM. Stop it first.").resolvedBy("forget {vm} --force")
 	DuplicatePending = define("DUPLICATE_PENDING", "The pending configuration of {vm} has a device of another VM.").resolvedBy("config {vm} --discard")
 	Dropped          = define("DROPPED", "An override has dropped {vm} from the pool.").resolvedBy("protect {vm} LEVEL --from FILE --boot")
@@ -68,6 +70,7 @@ var (
 	Overcommitted = define("OVERCOMMITTED", "VMs use and reserve more memory than {member} has.")
 	RuleBroken    = define("RULE_BROKEN", "A placement rule for {vm} does not hold.")
 	WrongLevel    = define("WRONG_LEVEL", "{vm} does not have the level of its group.").resolvedBy("protect {vm} LEVEL")
+	GroupHidden   = define("GROUP_HIDDEN", "A group has the same name as {vm} or {member}.").resolvedBy("apply FILE")
 	SiteRisk      = define("SITE_RISK", "The loss of one site would cost the pool its quorum.")
 )
 

@@ -151,6 +151,7 @@ func (w *view) status() *v1.StatusResponse {
 	addCostAdvice(s)
 	w.addUnprotected(s)
 	w.addPolicies(s)
+	w.addUnusableNames(s)
 	w.addRecoveryCopies(s)
 	w.addAlarms(s)
 	s.ToDoItems = describeToDo(w.toDo)
@@ -169,4 +170,5 @@ func (w *view) addAlarms(s *v1.StatusResponse) {
 	w.addStaleCopies(s)
 	w.addOutsideChanges(s)
 	w.addSplitBrains(s)
+	w.addSleepingGuests(s)
 }

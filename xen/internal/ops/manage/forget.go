@@ -64,6 +64,7 @@ func (m *forgetPlanner) planForget(r request) (*plan, error) {
 	}
 	definition, _ := m.node.Definition(c.VM)
 	if definition.Disks == nil {
+		m.alsoEndMute(p)
 		return p, nil
 	}
 	var devices []ownDevice
@@ -83,6 +84,7 @@ func (m *forgetPlanner) planForget(r request) (*plan, error) {
 	m.describeUnusable(p, &c, owner)
 	m.recordStale(p, devices)
 	m.awaitRelease(p, (c.Homes|c.Former)&m.node.Pool().Members().Hosts, owner)
+	m.alsoEndMute(p)
 	return p, nil
 }
 

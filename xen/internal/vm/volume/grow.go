@@ -82,11 +82,13 @@ func (s *Store) CheckGrowth(definition hypervisor.Definition, grown *hypervisor.
 	return nil
 }
 
-// isExtensible reports whether a guest's own device is a file that Holdfast has made, and so enlarges by itself. That is a write like
-// any other, which the file's claim has to authorize.
+// isExtensible reports whether a guest's own device is a file that Holdfast has made and still recognizes, and so enlarges by itself.
 func (s *Store) isExtensible(vm, path string) bool {
-	info, err := os.Lstat(path)
-	return err == nil && info.Mode().IsRegular() && s.isImported(vm, path)
+	if info, err := os.Lstat(path); err != nil || !info.Mode().IsRegular() {
+		return false
+	}
+	holder, held := s.claims.Holder(path)
+	return held && holder.Name == vm && s.isImported(vm, path)
 }
 
 // ownDevice returns the path and size of the device that the guest brought. An interposed one counts with its backing device.
