@@ -21,6 +21,7 @@ import (
 
 	"holdfast/cmd/holdfast/internal/qualify"
 	"holdfast/cmd/holdfast/internal/terminal"
+	"holdfast/cmd/holdfast/internal/unitflag"
 	"holdfast/reports"
 	"holdfast/reports/render"
 	"holdfast/xen/api"
@@ -59,7 +60,7 @@ func (a *app) qualifyCommand() *cobra.Command {
 	flags := cmd.Flags()
 	flags.StringVar(&f.Partner, "with", "", "the other `HOST` (default: the first one)")
 	flags.StringVar(&f.Bridge, "bridge", "", "the probe guest's bridge on both hosts (default: that of the first VM, or xenbr0)")
-	flags.Uint32Var(&f.MemoryMiB, "memory", qualify.DefaultMemoryMiB, "the probe guest's memory in `MiB`")
+	unitflag.Memory(flags, &f.MemoryMiB, qualify.DefaultMemoryMiB, "the probe guest's memory, such as 1G, or a number of MiB")
 	flags.Uint32Var(&f.VCPUs, "vcpus", 0, "the probe guest's vCPUs (default: 2, or 1 on a host with one)")
 	flags.BoolVar(&f.reset, "reset", false, "also reset the other host")
 	flags.StringVar(&f.powerCommand, "power-command", "", "a shell `COMMAND` that cuts and restores the other host's power; implies --reset")

@@ -27,8 +27,8 @@ For regular backups, give the VM a schedule: holdfast set VM backup-to=DESTINATI
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			backup := &v1.Backup{Vm: args[0]}
 			if spillLimit != "" {
-				if backup.SpillLimitBytes, err = bytesOf(spillLimit); err != nil {
-					return err
+				if backup.SpillLimitBytes, err = api.ParseSize(spillLimit); err != nil {
+					return fmt.Errorf("%q is not valid for --spill-limit; %w", spillLimit, err)
 				}
 			}
 			return o.backUp(cmd.Context(), &v1.DoRequest{Force: force, Order: &v1.DoRequest_Backup{Backup: backup}}, args[1])

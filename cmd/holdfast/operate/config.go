@@ -15,7 +15,9 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
 
+	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/xlcfg"
 )
 
 const configHelp = `Shows the configuration of a protected VM and its pending changes, or changes it. A change takes effect at the next
@@ -96,15 +98,9 @@ func parseSizes(change *v1.Configure, args []string) error {
 // parseMiB returns a parser for an amount of memory, in which a bare number means MiB as it does in xl.cfg(5).
 func parseMiB(field **uint64) func(string) error {
 	return func(value string) error {
-		if strings.Trim(value, "0123456789") == "" {
-			value += "M"
-		}
-		bytes, err := bytesOf(value)
-		if err != nil || bytes%(1<<20) != 0 {
-			return errors.New("use a size in whole MiB, such as 512M or 4G")
-		}
-		*field = new(bytes >> 20)
-		return nil
+		mib, err := api.ParseMemory(value)
+		*field = &mib
+		return err
 	}
 }
 
@@ -125,7 +121,7 @@ func parseNewDisks(change *v1.Configure, given []string) (err error) {
 		d := &v1.NewDisk{Name: name}
 		if filepath.IsAbs(value) {
 			d.Device = value
-		} else if d.Bytes, err = bytesOf(value); err != nil {
+		} else if d.Bytes, err = api.ParseSize(value); err != nil {
 			return fmt.Errorf("%q is not valid for --add-disk; use a size as in xvdb=20G, or a full path as in xvdb=/dev/vg/data", arg)
 		}
 		change.AddDisks = append(change.AddDisks, d)
@@ -147,6 +143,7 @@ func (o *ordering) showConfig(ctx context.Context, vm string, pending bool) erro
 	if pending {
 		text = cmp.Or(config.Pending, text)
 	}
+	text, _ = xlcfg.Compact(text) // an earlier release sends overridden lines too
 	fmt.Fprintln(o.Out, strings.TrimRight(text, "\n"))
 	if config.Redacted {
 		fmt.Fprintln(o.Err, "\nComments and values that may be secret are shown to administrators only.")

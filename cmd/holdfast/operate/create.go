@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"math"
 	"path/filepath"
-	"slices"
 
 	"github.com/spf13/cobra"
 
+	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 )
 
@@ -27,8 +27,8 @@ Both of its hosts need the ISO image at the same path.`,
 			"  holdfast create erp --os windows --iso /srv/iso/server.iso --disk 80G --disk 500G --memory 8G --vcpus 4 --level ft",
 		Args: names(1, "the name of the new VM"),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			if !slices.Contains(levels, vm.Level) {
-				return fmt.Errorf("there is no level %q; use restart, ha, ft or none", vm.Level)
+			if vm.Level, err = api.ParseLevel(vm.Level); err != nil {
+				return err
 			}
 			if err := setSizes(vm, memory, disks); err != nil {
 				return err
@@ -55,17 +55,18 @@ Both of its hosts need the ISO image at the same path.`,
 }
 
 func setSizes(vm *v1.CreateVM, memory string, disks []string) error {
-	bytes, err := bytesOf(memory)
+	mib, err := api.ParseMemory(memory)
 	if err != nil {
-		return fmt.Errorf("--memory: %w", err)
+		return fmt.Errorf("%q is not valid for --memory; %w", memory, err)
 	}
-	vm.MemoryMib = uint32(min(bytes>>20, math.MaxUint32))
+	vm.MemoryMib = uint32(min(mib, math.MaxUint32))
 	if len(disks) == 0 {
 		return errors.New("specify the size of its disk, as in --disk 20G")
 	}
 	for _, size := range disks {
-		if bytes, err = bytesOf(size); err != nil {
-			return fmt.Errorf("--disk: %w", err)
+		bytes, err := api.ParseSize(size)
+		if err != nil {
+			return fmt.Errorf("%q is not valid for --disk; %w", size, err)
 		}
 		vm.DiskBytes = append(vm.DiskBytes, bytes)
 	}

@@ -16,6 +16,8 @@ import (
 	inmemory "holdfast/xen/hypervisor/memory"
 )
 
+var levels = []string{"restart", "ha", "ft", "none"}
+
 func saveDisc(t *testing.T, name string) string {
 	path := filepath.Join(t.TempDir(), name)
 	require.NoError(t, os.WriteFile(path, inmemory.DiscImage(name), 0o600))
@@ -61,7 +63,7 @@ func TestCreateRefuses(t *testing.T) {
 		secret := filepath.Join(folder, "secret.iso")
 		require.NoError(t, os.WriteFile(secret, bytes.Repeat([]byte("key"), 1<<15), 0o600))
 		for flags, want := range map[string]string{
-			"../db":                           "not valid as the name",
+			"../db":                           "not a valid name",
 			"b":                               "already in use",
 			"db --iso " + secret:              "is not an ISO image",
 			"db --iso " + folder + "/no.iso":  "no.iso does not exist",

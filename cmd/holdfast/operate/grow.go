@@ -2,12 +2,10 @@ package operate
 
 import (
 	"fmt"
-	"math"
-	"strconv"
-	"strings"
 
 	"github.com/spf13/cobra"
 
+	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 )
 
@@ -29,8 +27,8 @@ Holdfast created, specify the disk and its new size instead.`,
 			g := &v1.Grow{Vm: args[0]}
 			if len(args) > 1 {
 				g.Disk = args[1]
-				if g.Bytes, err = bytesOf(args[2]); err != nil {
-					return err
+				if g.Bytes, err = api.ParseSize(args[2]); err != nil {
+					return fmt.Errorf("%q is not a valid size; %w", args[2], err)
 				}
 			}
 			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Grow{Grow: g}})
@@ -38,15 +36,4 @@ Holdfast created, specify the disk and its new size instead.`,
 	}
 	o.flags(cmd)
 	return cmd
-}
-
-// bytesOf reads a size as lvextend takes it.
-func bytesOf(text string) (uint64, error) {
-	digits := strings.TrimRight(text, "kKmMgGtT")
-	n, err := strconv.ParseUint(digits, 10, 64)
-	shift := map[string]int{"k": 10, "m": 20, "g": 30, "t": 40}[strings.ToLower(text[len(digits):])]
-	if err != nil || shift == 0 || n == 0 || n > math.MaxInt64>>shift {
-		return 0, fmt.Errorf("%q is not a valid size; use a size such as 500M, 20G or 2T", text)
-	}
-	return n << shift, nil
 }

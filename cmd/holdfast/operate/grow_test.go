@@ -3,6 +3,7 @@ package operate
 import (
 	"os"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -36,10 +37,42 @@ func testGrow(t *testing.T) {
 	}
 }
 
-func TestSizes(t *testing.T) {
-	for text, want := range map[string]uint64{"500M": 500 << 20, "20G": 20 << 30, "2t": 2 << 40, "": 0, "G": 0, "20": 0, "20GG": 0, "-1G": 0, "0G": 0, "99999999T": 0} {
-		got, err := bytesOf(text)
-		require.Equal(t, want, got, text)
-		require.Equal(t, want == 0, err != nil, text)
-	}
+func TestGrowEnlargesTheFilesOfACreatedVM(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		g := createdGuest(t, "ha")
+		g.writes(g.A, "B", diskBlocks)
+		requireSize := func(mib int) {
+			t.Helper()
+			g.W.Await(isRedundant)
+			for _, m := range []*daemontest.Member{g.A, g.B} {
+				require.Equal(t, blocks{"B": diskBlocks, "\x00": mib<<20/blockBytes - diskBlocks}, g.holds(g.copyOn(m)))
+			}
+		}
+		agrees(t, g.W, 0, "grow", "db", "xvda", "3M")
+		requireSize(3)
+
+		// The file is now the second copy, and the VM is off.
+		succeeds(t, g.W, "migrate", "db")
+		g.W.Await(isRedundant)
+		succeeds(t, g.W, "stop", "db")
+		agrees(t, g.W, 0, "grow", "db", "xvda", "4M")
+		succeeds(t, g.W, "start", "db")
+		requireSize(4)
+
+		// Its host misses the command.
+		g.A.PowerOff()
+		g.W.Await(func(s *v1.StatusResponse) bool { return find(s, "db").State == v1.VM_ONE_COPY })
+		time.Sleep(10 * time.Second) // until the pool has taken a out of the in-sync set
+		holdfast(t, g.B.Socket, "grow", "db", "xvda", "5M", "--within", "5s")
+		g.A.PowerOn()
+		requireSize(5)
+
+		// Another file has taken its name (R11).
+		require.NoError(t, os.Rename(g.image, g.image+".moved"))
+		require.NoError(t, os.WriteFile(g.image, []byte("foreign"), 0o600))
+		agrees(t, g.B, exitRefused, "grow", "db", "xvda", "6M")
+		foreign, err := os.ReadFile(g.image)
+		require.NoError(t, err)
+		require.Equal(t, "foreign", string(foreign))
+	})
 }

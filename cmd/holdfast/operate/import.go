@@ -118,7 +118,10 @@ func (f *importFlags) check() (settings []vmsource.Setting, err error) {
 		}
 		return fmt.Errorf("there is no %s %q; use %s", flag, value, strings.Join(values, ", "))
 	}
-	if err := cmp.Or(oneOf("level", f.level, levels...), oneOf("type", f.guestType, xlcfg.TypeHVM, xlcfg.TypePVH, xlcfg.TypePV),
+	if f.level, err = api.ParseLevel(f.level); err != nil {
+		return nil, err
+	}
+	if err := cmp.Or(oneOf("type", f.guestType, xlcfg.TypeHVM, xlcfg.TypePVH, xlcfg.TypePV),
 		oneOf("firmware", f.firmware, "bios", "uefi"), oneOf("format", f.format, vmsource.ImageFormats...), f.bridges.check()); err != nil {
 		return nil, err
 	}
@@ -144,11 +147,11 @@ func (f *importFlags) apply(vm *vmsource.VM) error {
 		return errors.New("the exported VM has no usable name; give it one with --name")
 	}
 	if f.memory != "" {
-		bytes, err := bytesOf(f.memory)
-		if err != nil || bytes < 1<<20 {
-			return fmt.Errorf("--memory %q: use a size such as 512M or 4G", f.memory)
+		mib, err := api.ParseMemory(f.memory)
+		if err != nil {
+			return fmt.Errorf("%q is not valid for --memory; %w", f.memory, err)
 		}
-		vm.MemoryMiB = bytes >> 20
+		vm.MemoryMiB = mib
 	}
 	if vm.MemoryMiB == 0 {
 		vm.MemoryMiB, vm.Warnings = 1024, append(vm.Warnings, "The VM's memory is not known, so it gets 1 GiB. Choose it with --memory.")

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"holdfast/cmd/holdfast/internal/terminal"
+	"holdfast/cmd/holdfast/internal/unitflag"
 	"holdfast/xen/api"
 	"holdfast/xen/api/holdfast/v1/holdfastv1connect"
 	"holdfast/xen/member"
@@ -82,6 +83,8 @@ func Commands(t Terminal) []*cobra.Command {
 	for _, simple := range simpleOrders {
 		all = append(all, simple.command(t))
 	}
+	all = append(all, leaveCommand(t))
+	unitflag.AcceptDays(all...)
 	return all
 }
 

@@ -5,12 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
+	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"holdfast/reports/textfile"
+	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/xlcfg"
 )
@@ -33,14 +34,6 @@ var simpleOrders = []simpleOrder{
 			r.Order = &v1.DoRequest_Resume{Resume: &v1.AboutMember{Member: name}}
 		},
 	},
-	{
-		use: "leave MEMBER", short: "Remove a host or the witness from the pool",
-		long: "Moves a host's copies to other hosts, and then removes it from the pool. A witness is removed immediately.\n" +
-			"VMs that run on the host move as with maintain. To cancel: holdfast resume HOST",
-		fill: func(r *v1.DoRequest, name string) {
-			r.Order = &v1.DoRequest_Leave{Leave: &v1.AboutMember{Member: name}}
-		},
-	},
 }
 
 func (s simpleOrder) command(t Terminal) *cobra.Command {
@@ -52,6 +45,25 @@ func (s simpleOrder) command(t Terminal) *cobra.Command {
 		return o.order(cmd.Context(), r)
 	}}
 	o.flags(cmd)
+	return cmd
+}
+
+func leaveCommand(t Terminal) *cobra.Command {
+	o := ordering{asking: asking{Terminal: t}}
+	var confirm string
+	cmd := &cobra.Command{
+		Use: "leave MEMBER", Short: "Remove a host or the witness from the pool",
+		Long: `Moves a host's copies to other hosts, and then removes it from the pool. A witness is removed immediately.
+VMs that run on the host move as with maintain. To cancel: holdfast resume HOST
+On a terminal, confirm by typing the member's name, or with --confirm MEMBER. Without one, the command does not ask.`,
+		Args: names(1, "the name of one MEMBER"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			r := &v1.DoRequest{Order: &v1.DoRequest_Leave{Leave: &v1.AboutMember{Member: args[0]}}}
+			return o.orderAfterAsking(cmd.Context(), r, args[0], confirm)
+		},
+	}
+	o.flags(cmd)
+	cmd.Flags().StringVar(&confirm, "confirm", "", "the member's name, to confirm without a prompt")
 	return cmd
 }
 
@@ -70,8 +82,6 @@ func clearCommand(t Terminal) *cobra.Command {
 	return cmd
 }
 
-var levels = []string{"restart", "ha", "ft", "none"}
-
 func protectCommand(t Terminal) *cobra.Command {
 	o := ordering{asking: asking{Terminal: t}}
 	var from, on, second, confirm string
@@ -82,7 +92,7 @@ func protectCommand(t Terminal) *cobra.Command {
 		Long: `Adds a VM that runs on this host to the pool, or changes the level of a protected VM. The VM
 keeps running. The command waits until the second copy is complete.
 
-  restart   if its host fails, the VM boots on the other host
+  restart   if its host fails, the VM boots on the other host; the console calls this auto-restart
   ha        like restart, but a failed disk or NIC does not interrupt the VM
   ft        if its host fails, the VM resumes from memory on the other host
   none      the VM stops with its host
@@ -94,9 +104,9 @@ With --shared, the VM's disks are on storage that both hosts reach, and are not 
 level restart is possible. The host that runs such a VM RESETS ITSELF when it loses quorum or its
 daemon stops. Confirm that by typing the VM's name, or with --confirm VM.`,
 		Args: names(2, "a VM and a level"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if level := args[1]; !slices.Contains(levels, level) {
-				return fmt.Errorf("there is no level %q; use restart, ha, ft or none", level)
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			if args[1], err = api.ParseLevel(args[1]); err != nil {
+				return err
 			}
 			if cmd.Flags().Changed("on") {
 				if on == "" || from != "" || shared {
@@ -176,6 +186,29 @@ says where the newest data is. Confirm by typing the VM's name, or with --confir
 	cmd.Flags().StringVar(&confirm, "confirm", "", "the VM's name, to confirm without a prompt")
 	cmd.Flags().BoolVar(&force, "force", false, "release the VM's original disk even if it is out of date")
 	return cmd
+}
+
+// orderAfterAsking asks only a person for a confirmation. It is for commands that scripts have always run without one.
+func (o *ordering) orderAfterAsking(ctx context.Context, r *v1.DoRequest, name, confirm string) error {
+	_, isFile := o.In.(*os.File)
+	redirected := isFile && o.terminalInput() == nil // a prompt would take a script's input for the answer
+	if !o.dryRun && (confirm != "" || o.Watched && !o.json && !redirected) {
+		preview := *o
+		preview.dryRun = true
+		limited, cancel := o.limited(ctx)
+		defer cancel()
+		answer, err := preview.give(limited, r)
+		if err != nil {
+			return err
+		}
+		if answer.State != v1.DoResponse_POSSIBLE {
+			return o.finish(answer)
+		}
+		if _, err := o.confirm(ctx, name, confirm, answer.Text); err != nil {
+			return err
+		}
+	}
+	return o.order(ctx, r)
 }
 
 // confirm makes certain that an order is meant: the name has to be typed, or given.

@@ -3,11 +3,11 @@ package operate
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"holdfast/cmd/holdfast/internal/unitflag"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 )
@@ -103,20 +103,21 @@ func placeCommand(t Terminal) *cobra.Command {
 		Use: "place VM restart|ha|ft|none", Short: "Show on which hosts a new VM fits best",
 		Long: `Shows the hosts that the policies choose for a VM that is not in the pool yet, or why there are none. Nothing is changed.
 Create the VM on the first host, and protect it there.`,
-		Example: "  holdfast place web ha --memory 4096",
+		Example: "  holdfast place web ha --memory 4G",
 		Args:    names(2, "a VM and a level"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			switch place.Vm, place.Level = args[0], args[1]; {
-			case !slices.Contains(levels, place.Level):
-				return fmt.Errorf("there is no level %q; use restart, ha, ft or none", place.Level)
-			case place.MemoryMib == 0:
-				return fmt.Errorf("place needs the VM's memory in MiB: %s", strings.TrimSpace(cmd.Example))
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			place.Vm = args[0]
+			if place.Level, err = api.ParseLevel(args[1]); err != nil {
+				return err
+			}
+			if place.MemoryMib == 0 {
+				return fmt.Errorf("place needs the VM's memory: %s", strings.TrimSpace(cmd.Example))
 			}
 			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Place{Place: place}})
 		},
 	}
 	o.flags(cmd)
-	cmd.Flags().Uint32Var(&place.MemoryMib, "memory", 0, "the VM's memory in `MiB`, as in its configuration")
+	unitflag.Memory(cmd.Flags(), &place.MemoryMib, 0, "the VM's memory, such as 4G, or a number of MiB")
 	cmd.Flags().Uint32Var(&place.Vcpus, "vcpus", 1, "the number of its virtual processors")
 	return cmd
 }

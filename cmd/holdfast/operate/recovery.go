@@ -1,10 +1,8 @@
 package operate
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"os"
 	"regexp"
 	"strconv"
 	"strings"
@@ -13,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast/faults/lex"
+	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 )
 
@@ -73,7 +72,7 @@ For a VM that has a recovery copy, it changes the settings that are given, and k
 func (f *recoveryFlags) request(vm string) (add *v1.AddRecovery, err error) {
 	add = &v1.AddRecovery{Vm: vm, On: f.on}
 	if f.rpo != "" {
-		d, err := time.ParseDuration(f.rpo)
+		d, err := api.ParseDuration(f.rpo)
 		if err != nil || d < time.Millisecond || d > 24*time.Hour {
 			return nil, fmt.Errorf("%q is not valid for --rpo; use a time from 1ms to 24h, such as 10s", f.rpo)
 		}
@@ -160,34 +159,11 @@ func recoveryRemoveCommand(t Terminal) *cobra.Command {
 On a terminal, confirm by typing the VM's name, or with --confirm VM. Without one, the command does not ask.`,
 		Args: names(1, "the name of one VM"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return o.removeRecovery(cmd.Context(), args[0], confirm)
+			r := &v1.DoRequest{Order: &v1.DoRequest_RemoveRecovery{RemoveRecovery: &v1.AboutVM{Vm: args[0]}}}
+			return o.orderAfterAsking(cmd.Context(), r, args[0], confirm) // the pool keeps a copy that is the last
 		},
 	}
 	o.flags(cmd)
 	cmd.Flags().StringVar(&confirm, "confirm", "", "the VM's name, to confirm without a prompt")
 	return cmd
-}
-
-// removeRecovery asks only a person. Scripts have always removed a copy without a confirmation, and the pool keeps one that is the last.
-func (o *ordering) removeRecovery(ctx context.Context, vm, confirm string) error {
-	r := &v1.DoRequest{Order: &v1.DoRequest_RemoveRecovery{RemoveRecovery: &v1.AboutVM{Vm: vm}}}
-	_, isFile := o.In.(*os.File)
-	redirected := isFile && o.terminalInput() == nil // a prompt would take a script's input for the answer
-	if !o.dryRun && (confirm != "" || o.Watched && !o.json && !redirected) {
-		preview := *o
-		preview.dryRun = true
-		limited, cancel := o.limited(ctx)
-		defer cancel()
-		answer, err := preview.give(limited, r)
-		if err != nil {
-			return err
-		}
-		if answer.State != v1.DoResponse_POSSIBLE {
-			return o.finish(answer)
-		}
-		if _, err := o.confirm(ctx, vm, confirm, answer.Text); err != nil {
-			return err
-		}
-	}
-	return o.order(ctx, r)
 }

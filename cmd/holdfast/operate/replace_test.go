@@ -1,6 +1,7 @@
 package operate
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -48,4 +49,23 @@ func testDeadWitnessIsReplaced(t *testing.T) {
 	require.Contains(t, out, "holdfast invite witness NAME")
 	_, _, code = holdfast(t, p.A.Socket, "invite", "witness", "w2")
 	require.Zero(t, code)
+}
+
+func TestLeaveAsksOnATerminal(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		p := daemontest.Start(t)
+		leave := func(typed string) error {
+			var screen strings.Builder
+			cmd := leaveCommand(Terminal{In: strings.NewReader(typed), Out: &screen, Err: &screen, Watched: true, Dial: daemontest.Client})
+			cmd.SilenceErrors, cmd.SilenceUsage = true, true
+			cmd.SetArgs([]string{"w", "--socket", p.A.Socket, "--when-ready"})
+			err := cmd.ExecuteContext(t.Context())
+			require.Contains(t, screen.String(), "Type w to confirm")
+			return err
+		}
+		require.ErrorContains(t, leave("no\n"), "nothing was changed")
+		require.Len(t, p.A.Status().Members, 3)
+		require.NoError(t, leave("w\n"))
+		require.Len(t, p.A.Status().Members, 2)
+	})
 }

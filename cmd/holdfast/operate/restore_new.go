@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"holdfast/engine/model"
+	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/xlcfg"
 )
@@ -24,6 +25,9 @@ func (r *restoring) create(ctx context.Context) error {
 	}
 	// Under another name it may run beside the original, so it must not have that one's UUID and MAC addresses.
 	vm := &v1.Import{Vm: r.name, Level: cmp.Or(r.level, m.Level), Config: config, Second: r.second, NewIdentity: r.name != m.VM}
+	if level, err := api.ParseLevel(vm.Level); err == nil { // else the daemon refuses it
+		vm.Level = level
+	}
 	for _, d := range m.Disks {
 		vm.Disks = append(vm.Disks, &v1.ImportDisk{Name: d.Name, Bytes: uint64(d.Size), SectorBytes: uint32(d.SectorSize)})
 	}
