@@ -2,6 +2,7 @@ package operate
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -9,6 +10,7 @@ import (
 	"strings"
 	"sync"
 
+	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"holdfast/xen/api"
@@ -26,7 +28,8 @@ To end the maintenance, run: holdfast resume HOST
 
 With --until-boot, the command applies to this host, and maintenance ends at its next boot. Guests that have not
 moved when --within is over are shut down, and boot on their other host or else stay off until then. The command waits
-for every shutdown, however long it takes. Under systemd, a host does this automatically whenever it shuts down.`,
+for every shutdown, however long it takes, and until the paused twins of ft VMs are gone from this host.
+Under systemd, a host does this automatically whenever it shuts down.`,
 		Example: "  holdfast maintain b\n  holdfast maintain --until-boot && reboot",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if untilBoot && len(args) == 0 {
@@ -56,26 +59,69 @@ func (o *ordering) maintainUntilBoot(ctx context.Context, host string) error {
 	if host != "" && host != self {
 		return &Exit{exitUsage, fmt.Sprintf("--until-boot is for this machine, %s; run it on %s", self, host)}
 	}
-	if down, err := o.awaitPowerDown(ctx, status); down || err != nil {
+	switch down, err := o.awaitPowerDown(ctx, status); {
+	case err != nil:
 		return err
+	case down:
+		return o.dropTwins(ctx, self)
 	}
 	maintain := &v1.DoRequest{UntilBoot: true, Order: &v1.DoRequest_Maintain{Maintain: &v1.AboutMember{Member: self}}}
 	failure := o.order(ctx, maintain)
 	if o.dryRun || o.noWait || ctx.Err() != nil {
 		return failure
 	}
-	// Also when it was refused, for instance because the host is in maintenance already, or no majority answers.
+	// Also when it was refused, for instance because the host is in maintenance already.
 	if status, err = o.status(ctx); err != nil {
 		return err
+	}
+	if failure != nil && !status.Majority { // every further command would fail in the same way
+		return joinExits(failure, &Exit{exitNoAnswer, "without quorum, guests and twins stay on " + self})
 	}
 	if exit, is := errors.AsType[*Exit](failure); is && exit.Code == exitRefused && inState(status, self, v1.Member_MAINTENANCE) {
 		limited, cancel := o.limited(ctx)
 		_, err := o.follow(limited, maintain, &v1.DoResponse{}) // the earlier maintenance may still be migrating guests
-		failure = errors.Join(failure, err)
+		failure = joinExits(failure, err)
 		cancel()
 	}
 	// A guest that was shut down for its other host is booted here again if that host fails it.
-	return errors.Join(failure, o.shutDownGuests(ctx, self, true), o.shutDownGuests(ctx, self, false))
+	failure = joinExits(failure, o.shutDownGuests(ctx, self, true), o.shutDownGuests(ctx, self, false))
+	return joinExits(failure, o.dropTwins(ctx, self))
+}
+
+// dropTwins waits until this host has no twins, which would hold up its shutdown. It prints only a failure.
+func (o *ordering) dropTwins(ctx context.Context, host string) error {
+	if o.dryRun || o.noWait {
+		return nil
+	}
+	r := &v1.DoRequest{OrderId: rand.Text(), Order: &v1.DoRequest_DropTwins{DropTwins: &v1.AboutMember{Member: host}}}
+	for {
+		answer, err := o.client().Do(ctx, connect.NewRequest(r))
+		switch {
+		case connect.CodeOf(err) == connect.CodeUnimplemented: // an earlier release keeps them
+			return nil
+		case err != nil:
+			return o.interrupted(ctx, err, exitUnfinished, host+" may still have twins")
+		case answer.Msg.State == v1.DoResponse_DONE:
+			return nil
+		case answer.Msg.State != v1.DoResponse_ACCEPTED:
+			return &Exit{exitUnfinished, answer.Msg.Text}
+		}
+	}
+}
+
+// joinExits returns the exit code of the first failure with the texts of all. One that was printed already has no text.
+func joinExits(failures ...error) error {
+	first, is := errors.AsType[*Exit](errors.Join(failures...))
+	if !is {
+		return errors.Join(failures...)
+	}
+	var texts []string
+	for _, err := range failures {
+		if err != nil && err.Error() != "" {
+			texts = append(texts, err.Error())
+		}
+	}
+	return &Exit{first.Code, strings.Join(slices.Compact(texts), "; ")}
 }
 
 // shutDownGuests shuts all guests of a host down at the same time, and waits for them and for those that were shutting down already.
@@ -108,7 +154,7 @@ func (o *ordering) shutDownGuests(ctx context.Context, host string, mayMove bool
 		text := stillEnding(s, host)
 		return text == "", text
 	})
-	return errors.Join(append(failures, err)...)
+	return joinExits(append(failures, err)...)
 }
 
 func inState(s *v1.StatusResponse, member string, state v1.Member_State) bool {
