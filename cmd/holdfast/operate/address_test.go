@@ -133,10 +133,8 @@ func TestAddressesOfAWholeSite(t *testing.T) {
 		a.address(0, "a=127.0.0.41", "b=127.0.0.61", "w=127.0.0.66", "--a1", "127.0.0.42", "--a2", "127.0.0.43")
 		w.address(0, "--management", "127.0.0.61")
 		b.address(0, "--management", "127.0.0.51", "--a1", "127.0.0.52", "--a2", "127.0.0.53")
-		a.Await(func(s *v1.StatusResponse) bool {
-			todo := strings.Join(s.ToDo, "\n")
-			return strings.Contains(todo, "the machine at 127.0.0.61:9470 is not b") && strings.Contains(todo, "w does not answer at 127.0.0.66:9470")
-		})
+		require.Contains(t, a.AwaitToDo("WRONG_PEER", "", "b").Text, "the machine at 127.0.0.61:9470 is not b")
+		require.Contains(t, a.AwaitToDo("PEER_NOT_FOUND", "", "w").Text, "w does not answer at 127.0.0.66:9470")
 		require.False(t, a.Status().Majority)
 
 		a.address(0, "b=127.0.0.51", "w=127.0.0.61")

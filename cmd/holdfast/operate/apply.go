@@ -73,7 +73,7 @@ func (o *ordering) apply(ctx context.Context, file *v1.Apply) error {
 	if o.Watched && file.FileName != textfile.Stdin {
 		fmt.Fprint(o.Out, strings.TrimSpace(answer.Warning+"\nApply these changes?")+" [y/N] ")
 		if !o.agrees(ctx) {
-			return &Exit{exitInterrupted, "nothing was changed"}
+			return o.exitUnchanged(exitInterrupted, "nothing was changed")
 		}
 	}
 	file.Revision = answer.PolicyPlan.Revision

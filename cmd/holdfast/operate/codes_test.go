@@ -23,7 +23,7 @@ func TestRefusalsNameTheirSubjectAndTheMistake(t *testing.T) {
 		config, empty := p.A.WriteConfig("wiki", minimalConfig("wiki")), p.A.WriteConfig("ledger", "")
 
 		for command, want := range map[string]struct{ code, vm, member, next, text string }{
-			"migrate db":                                    {"OFF", "db", "", "holdfast start db", "db is switched off."},
+			"reboot db":                                     {"OFF", "db", "", "holdfast start db", "db is switched off."},
 			"maintain x":                                    {"UNKNOWN_MEMBER", "", "x", "holdfast status", "The pool has no"},
 			"protect wiki ha --dry-run":                     {"UNKNOWN_VM", "wiki", "b", "holdfast protect wiki ha --on b", "wiki is running on b"},
 			"protect wiki ha --from " + config:              {"NOT_HERE", "wiki", "b", "holdfast protect wiki ha --on b", "wiki is running on b"},

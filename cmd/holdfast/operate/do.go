@@ -87,6 +87,7 @@ func (o *ordering) give(ctx context.Context, r *v1.DoRequest) (*v1.DoResponse, e
 			}
 			if r.DryRun {
 				stands = "nothing was changed"
+				o.noteUnchanged(nil)
 			}
 			return nil, o.interrupted(ctx, err, code, stands)
 		}
@@ -121,6 +122,7 @@ func (o *ordering) end(a *v1.DoResponse) error {
 	switch a.State {
 	case v1.DoResponse_REFUSED:
 		code, text = exitRefused, "Refused, nothing was changed: "+a.Text
+		o.noteUnchanged(a)
 		if a.Code == "NO_MAJORITY" {
 			code = exitNoAnswer
 		}

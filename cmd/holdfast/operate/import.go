@@ -76,7 +76,7 @@ func (o *ordering) importVM(ctx context.Context, paths []string, f *importFlags)
 	case err == nil:
 		defer source.Close()
 	case ctx.Err() != nil:
-		return &Exit{exitInterrupted, "interrupted; nothing was changed"}
+		return o.exitUnchanged(exitInterrupted, "interrupted; nothing was changed")
 	default:
 		return o.finish(refusedInput(err))
 	}

@@ -21,6 +21,7 @@ import (
 	"holdfast/cmd/holdfast/internal/terminal"
 	"holdfast/cmd/holdfast/internal/unitflag"
 	"holdfast/xen/api"
+	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/api/holdfast/v1/holdfastv1connect"
 	"holdfast/xen/member"
 )
@@ -40,6 +41,21 @@ type Terminal struct {
 	DialRemote func(ctx context.Context, address string) (net.Conn, error)
 	// Installed returns the version of the daemon that this machine has installed, and why it could not start; nil: member.CheckDaemon.
 	Installed func(context.Context) (string, error)
+	// Unchanged is called when a command fails and says that it has changed nothing, which its exit code does not tell. refusal is nil
+	// if it has ended without one. Unchanged may be nil.
+	Unchanged func(refusal *v1.DoResponse)
+}
+
+func (t Terminal) noteUnchanged(refusal *v1.DoResponse) {
+	if t.Unchanged != nil {
+		t.Unchanged(refusal)
+	}
+}
+
+// exitUnchanged ends a command that has changed nothing.
+func (t Terminal) exitUnchanged(code int, text string) error {
+	t.noteUnchanged(nil)
+	return &Exit{code, text}
 }
 
 // escaping returns the terminal with streams that no text can take control of.

@@ -217,7 +217,7 @@ func (o *ordering) confirm(ctx context.Context, name, given, meaning string) (st
 		fmt.Fprintf(o.Out, "%s\nType %s to confirm: ", meaning, name)
 		var err error
 		if given, err = o.readLine(ctx); err != nil {
-			return "", &Exit{exitInterrupted, "nothing was changed"}
+			return "", o.exitUnchanged(exitInterrupted, "nothing was changed")
 		}
 	}
 	switch given {

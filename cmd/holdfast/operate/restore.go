@@ -79,7 +79,7 @@ func (r *restoring) run(ctx context.Context) error {
 		return err
 	}
 	if of := r.backup.Manifest.VM; r.backupOf != "" && r.backupOf != of {
-		return &Exit{exitRefused, fmt.Sprintf("this is a backup of %.80q, and not of %s; nothing was changed", of, r.backupOf)}
+		return r.exitUnchanged(exitRefused, fmt.Sprintf("this is a backup of %.80q, and not of %s; nothing was changed", of, r.backupOf))
 	}
 	if r.dryRun {
 		if err := r.extract(ctx, nil); err != nil {
@@ -143,9 +143,9 @@ func (r *restoring) extract(ctx context.Context, write func(disk int, b []byte, 
 
 func (r *restoring) unreadable(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
-		return &Exit{exitInterrupted, "interrupted; nothing was changed"}
+		return r.exitUnchanged(exitInterrupted, "interrupted; nothing was changed")
 	}
-	return &Exit{exitRefused, fmt.Sprintf("cannot restore from %s: %v; nothing was changed", r.path, err)}
+	return r.exitUnchanged(exitRefused, fmt.Sprintf("cannot restore from %s: %v; nothing was changed", r.path, err))
 }
 
 // replace restores the disks of a VM that the pool has.
@@ -154,8 +154,8 @@ func (r *restoring) replace(ctx context.Context, vm *v1.VM) error {
 		return fmt.Errorf("%s exists, and --level, --second and --bridge apply only to a VM that is created under another name", r.name)
 	}
 	if of := r.backup.Manifest.VM; of != r.name && r.backupOf == "" {
-		return &Exit{exitRefused, fmt.Sprintf("this is a backup of %.80q, and not of %s; nothing was changed. "+
-			"To replace the disks of %[2]s with it anyway, add --backup-of %.80[1]q", of, r.name)}
+		return r.exitUnchanged(exitRefused, fmt.Sprintf("this is a backup of %.80q, and not of %s; nothing was changed. "+
+			"To replace the disks of %[2]s with it anyway, add --backup-of %.80[1]q", of, r.name))
 	}
 	manifest, err := json.Marshal(r.backup.Manifest)
 	if err != nil {
@@ -205,12 +205,13 @@ func (r *restoring) upload(ctx context.Context, request *v1.DoRequest) (*v1.DoRe
 		return answer, nil
 	}
 	if exit, is := errors.AsType[*Exit](err); is {
-		return nil, exit
+		return nil, r.exitUnchanged(exit.Code, exit.Text) // the backup could not be read
 	}
 	select {
 	case <-source.ended:
 		return nil, r.interrupted(ctx, err, exitUnknown, "the restore continues if the backup had been verified; see \"holdfast status\"")
 	default:
+		r.noteUnchanged(nil)
 		return nil, r.interrupted(ctx, err, exitRefused, "nothing was changed")
 	}
 }

@@ -62,9 +62,9 @@ func (r *restoring) config(ctx context.Context) (string, error) {
 		return "", r.unreadable(ctx, err)
 	}
 	if settings := c.HostAccess(); len(settings) > 0 && !r.trustConfig {
-		return "", &Exit{exitRefused, fmt.Sprintf(
+		return "", r.exitUnchanged(exitRefused, fmt.Sprintf(
 			"the backup's configuration has settings with which xl may run programs or open files of this host as root: %s\n\n%s\n\n"+
-				"Nothing was changed. If you trust this configuration, add --trust-config.", strings.Join(settings, ", "), strings.TrimSpace(text))}
+				"Nothing was changed. If you trust this configuration, add --trust-config.", strings.Join(settings, ", "), strings.TrimSpace(text)))
 	}
 	if len(r.bridges) > 0 {
 		text = xlcfg.EditList(text, "vif", func(i int, nic string) (string, bool) { return xlcfg.SetOption(nic, "bridge", r.bridges.of(i)), true })

@@ -69,7 +69,7 @@ func (m *protectCommands) inspectProtectWith(ctx context.Context, r request, fla
 		case !elsewhere.Empty():
 			return nil, m.runsElsewhere(protect, elsewhere)
 		case candidate == nil && !protect.ConfigIsDefault:
-			text := fmt.Sprintf("The pool has no VM %s.%s It cannot be added, because the configuration that was given is empty.",
+			text := fmt.Sprintf("The pool has no VM %s, and cannot add it, because the configuration that was given is empty.%s",
 				p.vm, suggest(p.vm, m.vmNames()))
 			return nil, refuse(model.CodeUnknownVM, text, "")
 		case candidate == nil:
