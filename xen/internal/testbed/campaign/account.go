@@ -174,8 +174,9 @@ func (w *world) accountStop(c *command, v *vm) func() {
 // accountBackup demands that a backup has all that was acknowledged before it began.
 func (w *world) accountBackup(c *command, v *vm) func() {
 	d, path := v.current, c.args[len(c.args)-1]
-	before := w.owed(d)
+	before, operations := w.owed(d), len(w.operations)
 	return func() {
+		w.checkBackupRecord(c, operations)
 		data, err := os.ReadFile(path)
 		if err != nil {
 			return

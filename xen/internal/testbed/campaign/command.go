@@ -144,6 +144,8 @@ func (w *world) expand(at *machine, word string) (string, error) {
 		return path, os.WriteFile(path, memory.DiscImage(word), 0o600)
 	case suffix == "toml":
 		return w.policyFile(word)
+	case suffix == "operation":
+		return w.operationToCancel(strings.TrimSuffix(word, ".operation"))
 	case suffix == "former":
 		m, err := w.resolve(strings.TrimSuffix(word, ".former"))
 		if err != nil || m.former == "" {

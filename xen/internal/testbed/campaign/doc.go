@@ -32,6 +32,9 @@
 //     has an identity needs none.
 //   - untrue: a VM that nobody has removed is in status or in a to-do. forget and delete do not name another VM's disk as a leftover.
 //     delete names each copy that it keeps, and forget where the newest data are, unless they are on the VM's own volume.
+//   - The outcome of each operation is true. One that succeeds has had its effect on guests, machines, disks or the log. Unless
+//     something has disturbed it, one that is refused or fails has not, and none is cancelled or of unknown outcome. That is not
+//     checked while a brain may be split. At the end, a member that lists one as running without a cause is stuck.
 //   - A scheduled backup is complete and not stale, retention loses none that it has to keep, and a redundant pool is not stuck
 //     without the next one.
 //   - harmed: migrate, maintain, leave and fail-back get a dry run first, unless a fault is recent. A guest that it says migrates
@@ -80,7 +83,8 @@
 // upgrade. A host is a member, any, or the one that is now a VM's primary, second or recovery host, is spare (it has no copy), has a kept
 // copy that waits for a choice, or was its origin. A step that does not apply is skipped, so any subset of a plan is a plan. In a command,
 // b.former is the name that b had before it was reinstalled, and @FILE is the path of a file. A FILE is a volume, db.volume for the one
-// that db was defined with, or a path such as copies--db--data in the folder for copies.
+// that db was defined with, or a path such as copies--db--data in the folder for copies. db.operation is the ID of the newest
+// operation on db.
 //
 //	wait TIME, finish, interrupt      let time pass; wait for the commands in the background; press Ctrl-C in them
 //	latency TIME TIME                 that of links, and of disks

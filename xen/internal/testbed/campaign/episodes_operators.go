@@ -37,6 +37,19 @@ func twoOperators(a *author) {
 	a.stopped[a.vm] = true
 }
 
+// cancelOperation has one operator cancel what another has begun, whether or not that can be cancelled.
+func cancelOperation(a *author) {
+	if a.chance(0.3) {
+		a.add("any$ backup VM VM.tar\nany$ stop VM\nVM.primary$ restore VM VM.tar --confirm VM &")
+		a.stopped[a.vm] = true
+		a.wait(time.Millisecond, 100*time.Millisecond)
+	} else {
+		a.add("slow-links\nVM.second$ %s &", pick(a, "backup VM VM.tar", "backup VM VM.tar", "migrate VM", "protect VM "+a.level()))
+		a.wait(10*time.Millisecond, 500*time.Millisecond)
+	}
+	a.add("any$ cancel VM.operation\nany$ operations%s\nfinish", pick(a, "", " VM"))
+}
+
 // addTwice has two operators add VMs with one name, or with one volume.
 func addTwice(a *author) {
 	if a.mixed { // the log checks for duplicates only when all members can

@@ -113,7 +113,10 @@ func (g *guest) owns(x *write, d *guestDisk) bool {
 // start is called whenever the domain is unpaused.
 func (g *guest) start() {
 	w := g.m.w
-	if !g.started.IsZero() || g.test {
+	if g.test {
+		w.testBoots++
+	}
+	if !g.started.IsZero() || g.test || g.m.noGuests {
 		return
 	}
 	g.started, g.vm.guests = time.Now(), append(g.vm.guests, g)
@@ -127,6 +130,7 @@ func (g *guest) start() {
 		g.vm.boots++
 	}
 	w.checkSuccessor(g)
+	w.noteEffects()
 	w.start(g.run)
 }
 

@@ -59,6 +59,7 @@ type machine struct {
 	off                     bool
 	held                    bool // its daemon is not started again
 	noDomains, noKernel     bool
+	noGuests                bool // its domains only seem to run
 	latent                  bool // it has a fault that shows only when the component is used
 	// hadKernel is the daemon that ran when the kernel was removed. It finds that out only at its next periodic check.
 	hadKernel *process
@@ -69,6 +70,7 @@ type process struct {
 	ctx            context.Context
 	cancel         context.CancelFunc
 	links, sockets *memnet.Stack
+	version        string
 	mount          *storage.Mount
 	listening      map[string]string // the address on world.sockets, by path
 	daemon         *daemon.Daemon    // nil until it takes orders
@@ -207,6 +209,7 @@ func (m *machine) config(p *process) (daemon.Config, error) {
 	cfg.Installed = w.installed
 	cfg.Restart = func() { w.locked(func() { m.restart(p) }) }
 	cfg.Hooks.Step = w.observer(m.identity.ID)
+	cfg.Hooks.Operation, p.version = m.operationObserver(p), cfg.Version
 	cfg.Started = func(d *daemon.Daemon) { m.serve(p, d) }
 	if !m.witness {
 		cfg.Hypervisor, cfg.GuestConfigs = hypervisorOf{m.xen, m, p}, m.storage.State()
@@ -248,8 +251,10 @@ func (w *world) observer(self model.NodeID) func(*engine.Node) {
 			configs[vmName(state.Document(model.DocumentKey{VM: c.VM, Number: node.DocumentDefinition}).Data)] = c
 		}
 		w.locked(func() {
+			w.noteEffects()
 			w.noteConfigs(configs)
-			w.members = state.Members().All()
+			w.members, w.stored = state.Members().All(), storedStateOf(state)
+			w.noteEffects()
 		})
 	}
 }

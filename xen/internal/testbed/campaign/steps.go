@@ -117,6 +117,7 @@ var verbs = map[string]verb{
 	// The checks do not know of these, so a run with them has to fail.
 	"canary-ignore-flushes": onHost(false, func(m *machine) { m.changeDisks(disk.Health{IgnoreFlush: true}) }),
 	"canary-no-domains":     onHost(false, func(m *machine) { m.noDomains = true }),
+	"canary-no-guests":      onHost(false, func(m *machine) { m.noGuests = true }),
 	"canary-crash":          {"VM", false, func(w *world, a arguments) error { return w.rebootGuest(a.words[0]) }},
 }
 

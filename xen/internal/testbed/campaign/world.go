@@ -32,7 +32,7 @@ const (
 	RuleRedundant = "redundant"     // a member said REDUNDANT, and a VM did not survive a host's failure
 	RuleStuck     = "stuck"         // the pool is not redundant after the faults, and no to-do says why
 	RuleHarmed    = "harmed"        // a planned move has crashed a guest, or has lost the memory of one that was to migrate live
-	RuleUntrue    = "untrue"        // a command misinforms about disks, or status conceals a VM
+	RuleUntrue    = "untrue"        // a command misinforms about disks or its outcome, or status conceals a VM
 	RuleCrash     = "crash"         // a daemon ended by itself, or the run did
 )
 
@@ -145,9 +145,13 @@ type world struct {
 	commands    map[*command]struct{} // that are running
 	lastCommand *command              // of the plan
 
-	// What the member that last led the pool's log has applied. It tells steps their hosts, and judges nothing.
+	// What the member that last led the pool's log has applied. It tells steps their hosts, and shows the effects of operations.
 	configs map[string]pool.Config
 	members model.NodeSet
+	stored  storedState
+
+	operations []*operation // of all daemons, the oldest first
+	testBoots  int          // of guests for "recovery test"
 
 	scheduled *backupWatch // nil until a plan gives a VM a schedule
 	discards  bool         // guests discard
@@ -217,6 +221,7 @@ func (w *world) run(steps []Step) {
 	}
 	w.converge()
 	w.demandCleanUp()
+	w.demandOutcomes()
 	w.checkDisks()
 	w.result.Simulated = time.Since(w.began)
 }
