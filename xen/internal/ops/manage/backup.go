@@ -1,6 +1,7 @@
 package manage
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -79,6 +80,7 @@ func (m *backupCommands) backUp(ctx context.Context, r request, to io.Writer) (*
 	ctx = p.record.Cancellable(ctx)
 	counted, began := &countingWriter{to: to}, time.Now()
 	instant, err := m.writeBackup(ctx, r, p, counted, p.record.SetPercent)
+	err = cmp.Or(p.record.Commit(), err)
 	if refusal, is := errors.AsType[answerError](err); is {
 		p.record.Report(outcomeOf(p, refusal.answer))
 		refusal.answer.OperationId = p.record.ID()
@@ -99,9 +101,13 @@ func (m *backupCommands) backUp(ctx context.Context, r request, to io.Writer) (*
 }
 
 // abortWhenLost ends a backup as soon as ctx ends or its image is lost. Its writer cannot, while it waits for a reader that hangs.
-func abortWhenLost(ctx context.Context, p *plan, image *volume.Image) {
+// Once read is closed, the backup no longer needs its image.
+func abortWhenLost(ctx context.Context, p *plan, image *volume.Image, read <-chan struct{}) {
 	select {
 	case <-ctx.Done():
+		image.Close()
+	case <-read:
+		<-ctx.Done()
 		image.Close()
 	case <-image.Failed():
 		if errors.Is(image.Err(), snapshot.ErrClosed) { // by the writer
@@ -173,7 +179,8 @@ func (m *backupCommands) writeBackup(
 		return instant, err
 	}
 	defer image.Close()
-	go abortWhenLost(ctx, p, image)
+	read := make(chan struct{})
+	go abortWhenLost(ctx, p, image, read)
 	if manifest.Running {
 		select {
 		case err = <-committed:
@@ -186,7 +193,7 @@ func (m *backupCommands) writeBackup(
 		}
 	}
 	if err == nil {
-		err = writeImage(ctx, image, manifest, to, progress)
+		err = writeImage(ctx, image, manifest, to, progress, read)
 	}
 	return manifest.Time, err
 }
@@ -214,8 +221,10 @@ type piece struct {
 	data   []byte
 }
 
-// writeImage writes an image as an archive. It reads the next pieces while it sends one.
-func writeImage(ctx context.Context, image *volume.Image, manifest archive.Manifest, to io.Writer, progress func(percent uint32)) error {
+// writeImage writes an image as an archive. It reads the next pieces while it sends one, and closes read after the last.
+func writeImage(
+	ctx context.Context, image *volume.Image, manifest archive.Manifest, to io.Writer, progress func(percent uint32), read chan<- struct{},
+) error {
 	w, err := archive.NewWriter(to, manifest)
 	if err != nil {
 		return err
@@ -230,6 +239,9 @@ func writeImage(ctx context.Context, image *volume.Image, manifest archive.Manif
 	go func() {
 		defer close(full)
 		readErr = readImage(ctx, image, manifest.Disks, free, full)
+		if readErr == nil {
+			close(read)
+		}
 	}()
 	starts, shown := make([]int64, len(manifest.Disks)+1), int64(-1)
 	for i, d := range manifest.Disks {

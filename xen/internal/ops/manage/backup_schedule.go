@@ -27,6 +27,8 @@ var passing = []string{codeName(model.CodeBusy), codeName(model.CodeNotHere), co
 // WriteBackup is backup.Config.Write.
 func (m *Manager) WriteBackup(ctx context.Context, vm string, to io.Writer, progress func(percent uint32)) (instant time.Time, err error) {
 	r := request{&v1.DoRequest{Order: &v1.DoRequest_Backup{Backup: &v1.Backup{Vm: vm}}}, api.Giver{Role: api.Admin}}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel() // ends abortWhenLost
 	p, err := m.backups.planInLoop(r, m.backups.planBackup)
 	if err == nil {
 		instant, err = m.backups.writeBackup(ctx, r, p, to, progress)

@@ -113,9 +113,9 @@ func (r *Record) Cancellable(ctx context.Context) context.Context {
 }
 
 // Commit marks the point from which the operation cannot be cancelled. It fails if a cancellation came first.
-func (r *Record) Commit() (err error) {
-	r.change(func(op *v1.Operation) { op.Cancellable, err = false, r.cancelled })
-	return err
+func (r *Record) Commit() error {
+	r.change(func(op *v1.Operation) { op.Cancellable = false })
+	return r.cancelled // nobody changes it any more
 }
 
 // Cancel asks the operation to stop, and reports whether it was cancellable. why is a clause, such as "its schedule has changed".
