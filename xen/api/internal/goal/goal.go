@@ -15,7 +15,7 @@ import (
 // A Goal returns the progress of a command: the state, code, text, warning, next command and percentage of its record.
 type Goal = func(*v1.StatusResponse) *v1.Operation
 
-// The codes that goals give. docs/reference/api.md describes them.
+// The codes that goals give. docs/reference/codes.md describes them.
 const (
 	codeSuperseded   = "SUPERSEDED"
 	codeUnconfirmed  = "UNCONFIRMED"

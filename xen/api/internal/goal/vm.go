@@ -2,6 +2,7 @@ package goal
 
 import (
 	"fmt"
+	"math"
 	"strings"
 	"time"
 
@@ -162,8 +163,9 @@ func recoverable(_ *v1.StatusResponse, v *v1.VM) *v1.Operation {
 	usable := r.State != v1.Recovery_FIRST_COPY && r.State != v1.Recovery_NOT_KNOWN && r.AgeMs != nil
 	switch {
 	case usable:
+		seconds := math.Ceil(float64(r.GetAgeMs())/100) / 10 // no copy may seem newer than it is
 		target := time.Duration(r.TargetMs) * time.Millisecond
-		return succeeded(fmt.Sprintf("%s: recovery copy on %s: usable (target %v).", v.Name, v.RecoveryCopy, target))
+		return succeeded(fmt.Sprintf("%s: recovery copy on %s: %.1fs old (target %v).", v.Name, v.RecoveryCopy, seconds, target))
 	case v.State == v1.VM_OFF && r.State == v1.Recovery_FIRST_COPY:
 		return waiting(codeOff, fmt.Sprintf("%s is off. Its first copy to %s begins when it is started.", v.Name, v.RecoveryCopy))
 	case v.State == v1.VM_OFF:
