@@ -11,6 +11,7 @@ var (
 	NoWitness         = define("NO_WITNESS", "The pool has two hosts and no witness.").resolvedBy("invite witness NAME")
 	LogIncomplete     = define("LOG_INCOMPLETE", "The pool has no quorum, because {member} has lost a part of its log.").resolvedBy("declare-dead HOST")
 	Unreachable       = define("UNREACHABLE", "{member} is unreachable.")
+	OffForPowerDown   = define("OFF_FOR_POWER_DOWN", "{member} is off as planned for a power-down.")
 	OffForMaintenance = define("OFF_FOR_MAINTENANCE", "{member} is in maintenance and unreachable.")
 	OutOfService      = define("OUT_OF_SERVICE", "{member}, one of its components, or {vm} has failed too often.").resolvedBy("clear")
 	CannotLeave       = define("CANNOT_LEAVE", "{member} cannot hand over all its copies. The command cancels its departure.").resolvedBy("resume {member}")

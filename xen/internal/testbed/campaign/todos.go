@@ -61,7 +61,7 @@ func (w *world) helps(item *v1.ToDo, s *v1.StatusResponse, v *v1.VM) bool {
 		return false
 	case item.Vm != "":
 		return item.Vm == v.Name && (onItsHost || item.Command != "")
-	case todo.Is(item, todo.Unreachable, todo.OffForMaintenance):
+	case todo.Is(item, todo.Unreachable, todo.OffForMaintenance, todo.OffForPowerDown):
 		m := w.named(item.Member)
 		reinstalled := m == nil || !w.belongs(m)
 		return reinstalled && (onItsHost || needsNewHost || !s.Majority)
