@@ -39,7 +39,7 @@ on another machine. Commands that change the pool wait until the operation is co
 Each of them names the role that it needs to make a change.
 
 Pool commands and settings take sizes such as 500M, 20GB or 1.5TiB, whose units are all powers of 1024, and times such as 30s, 1h30m or 7d.
-Memory can also be a number of MiB.
+A VM's memory can also be a number of MiB.
 
 Results go to standard output and errors to standard error. The file name ''-'' means standard input or output. ''NO_COLOR'' or ''TERM=dumb''
 disables colour. For shell completion, see ''holdfast completion --help''.

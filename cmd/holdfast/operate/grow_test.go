@@ -67,12 +67,14 @@ func TestGrowEnlargesTheFilesOfACreatedVM(t *testing.T) {
 		g.A.PowerOn()
 		requireSize(5)
 
-		// Another file has taken its name (R11).
+		// Another file has taken its name. The claim follows the renamed one (R11).
 		require.NoError(t, os.Rename(g.image, g.image+".moved"))
 		require.NoError(t, os.WriteFile(g.image, []byte("foreign"), 0o600))
-		agrees(t, g.B, exitRefused, "grow", "db", "xvda", "6M")
+		agrees(t, g.B, 0, "grow", "db", "xvda", "6M")
 		foreign, err := os.ReadFile(g.image)
 		require.NoError(t, err)
 		require.Equal(t, "foreign", string(foreign))
+		g.image += ".moved"
+		requireSize(6)
 	})
 }

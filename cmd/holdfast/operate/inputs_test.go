@@ -29,7 +29,9 @@ func TestAllCommandsTakeTheSameSpellings(t *testing.T) {
 			succeeds(t, g.A, "place", "web", "auto-restart", "--memory", size)
 			require.Contains(t, succeeds(t, g.A, "import", xva, "--memory", size, "--level", "auto-restart", "--dry-run"), "memory = 512\n")
 			require.Contains(t, succeeds(t, g.A, "config", "db", "memory="+size, "--dry-run"), "to 512 MiB")
-			require.Contains(t, succeeds(t, g.A, "set", "a", "memory="+size, "--dry-run"), "512MiB")
+		}
+		for _, size := range []string{"1536", "1536m", "1.5G", "1.5GB", "1.5 GiB"} {
+			require.Contains(t, succeeds(t, g.A, "set", "a", "memory="+size, "--dry-run"), "1536MiB")
 		}
 		require.Contains(t, agrees(t, g.A, exitUsage, "place", "web", "ha", "--memory", "4X"), "use a size such as")
 		require.Contains(t, succeeds(t, g.A, "protect", "db", "auto-restart", "--within", "1d"), "level restart")

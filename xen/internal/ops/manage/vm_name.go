@@ -32,7 +32,7 @@ func (m *core) requireFreeName(name, advice string) error {
 	default:
 		return nil
 	}
-	return refuse(model.CodeExists, fmt.Sprintf("The name %s is already in use. %s named %[1]s. %[3]s", name, owner, advice), "holdfast status")
+	return refuse(model.CodeExists, fmt.Sprintf("The name %s is already in use in the pool. %s named %[1]s. %[3]s", name, owner, advice), "holdfast status")
 }
 
 // describeInherited returns sentences, each after a space, about what a new VM gets because of its name.
