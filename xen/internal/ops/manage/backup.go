@@ -1,6 +1,7 @@
 package manage
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"errors"
@@ -80,6 +81,10 @@ func (m *backupCommands) backUp(ctx context.Context, r request, to io.Writer) (*
 	ctx = p.record.Cancellable(ctx)
 	counted, began := &countingWriter{to: to}, time.Now()
 	instant, err := m.writeBackup(ctx, r, p, counted, p.record.SetPercent)
+	if relay, buffers := to.(*bufio.Writer); buffers && err == nil { // it has not succeeded while its end is still here
+		err = relay.Flush()
+		counted.err = err
+	}
 	err = cmp.Or(p.record.Commit(), err)
 	if refusal, is := errors.AsType[answerError](err); is {
 		p.record.Report(outcomeOf(p, refusal.answer))
@@ -111,7 +116,7 @@ func abortWhenLost(ctx context.Context, p *plan, image *volume.Image, read <-cha
 		image.Close()
 	case <-image.Failed():
 		if errors.Is(image.Err(), snapshot.ErrClosed) { // by the writer
-			return
+			<-ctx.Done()
 		}
 	}
 	if p.record != nil {
