@@ -131,7 +131,12 @@ func (p *parts) openEvents(cfg *Config) {
 	p.events, p.metrics = events.Open(p.node.SelfName(), cfg.State, refuge, cfg.Log), metrics.New(cfg.Pool)
 	events.Report(events.ReporterConfig{
 		Node: p.node, Log: p.events, Count: p.metrics.Notice,
-		PowerDown: func() bool { return p.power.InProgress() },
+		PowerDown:  func() bool { return p.power.InProgress() },
+		PoweredOff: func() model.NodeSet { return p.power.PoweredOff() },
+		Restores: func(id model.VMID, host model.NodeID) bool {
+			kept, pending := volume.PendingRestore(p.node, new(p.node.Pool().VM(id)))
+			return pending && kept.Host == host
+		},
 		Running: func(id model.VMID) bool {
 			v := p.guests.Find(id)
 			return v != nil && v.State().Running
@@ -219,7 +224,8 @@ func (p *parts) openManagement(cfg *Config) {
 		Node: p.node, Events: p.events, Metrics: p.metrics, Guests: p.guests, Cluster: p.cluster, Shared: p.shared,
 		Inventory: p.inventory, Placement: p.placement, RPO: p.rpo, Pool: cfg.Pool, Version: cfg.Version, Witness: cfg.Hypervisor == nil,
 		LastDrill: func() *v1.Drill { return p.drill.Last() }, Backups: p.backups, Overrides: p.overrides,
-		PowerDown: func(s *v1.StatusResponse) { p.power.Describe(s) },
+		PowerDown:  func(s *v1.StatusResponse) { p.power.Describe(s) },
+		PoweredOff: func() model.NodeSet { return p.power.PoweredOff() },
 	})
 	p.notifier = notify.New(notify.Config{
 		Checks: func(ctx context.Context) []string { return p.diagnostics.Findings(ctx) },

@@ -96,9 +96,7 @@ func Commands(t Terminal) []*cobra.Command {
 	all = append(all, operationsCommand(t), cancelCommand(t), doctorCommand(t), supportCommand(t))
 	all = append(all, screenCommand(t), serialCommand(t))
 	all = append(all, consoleCommand(t), accessCommand(t), loginCommand(t), logoutCommand(t))
-	for _, simple := range simpleOrders {
-		all = append(all, simple.command(t))
-	}
+	all = append(all, startCommand(t), resumeCommand(t))
 	all = append(all, leaveCommand(t))
 	unitflag.AcceptDays(all...)
 	return all

@@ -16,35 +16,36 @@ import (
 	"holdfast/xen/xlcfg"
 )
 
-// simpleOrder is an order about one VM or member, by its name.
-type simpleOrder struct {
-	use, short, long string
-	fill             func(r *v1.DoRequest, name string)
-}
-
-var simpleOrders = []simpleOrder{
-	{
-		use: "start VM", short: "Start a VM", long: "Starts a VM, and waits until it runs. Refuses if a disk was changed from dom0 while the VM was off: see keep-copy.",
-		fill: func(r *v1.DoRequest, name string) { r.Order = &v1.DoRequest_Start{Start: &v1.AboutVM{Vm: name}} },
-	},
-	{
-		use: "resume HOST", short: "End a host's maintenance, or cancel its leave",
-		long: "Ends the maintenance of a host, or keeps a host that is leaving in the pool. VMs may run there again. \"holdfast migrate\" moves one back.",
-		fill: func(r *v1.DoRequest, name string) {
-			r.Order = &v1.DoRequest_Resume{Resume: &v1.AboutMember{Member: name}}
-		},
-	},
-}
-
-func (s simpleOrder) command(t Terminal) *cobra.Command {
+func startCommand(t Terminal) *cobra.Command {
 	o := ordering{asking: asking{Terminal: t}}
-	_, what, _ := strings.Cut(s.use, " ")
-	cmd := &cobra.Command{Use: s.use, Short: s.short, Long: s.long, Args: names(1, "the name of one "+what), RunE: func(cmd *cobra.Command, args []string) error {
-		r := &v1.DoRequest{}
-		s.fill(r, args[0])
-		return o.order(cmd.Context(), r)
-	}}
+	cmd := &cobra.Command{
+		Use: "start VM", Short: "Start a VM",
+		Long: "Starts a VM, and waits until it runs. Refuses if a disk was changed from dom0 while the VM was off: see keep-copy.",
+		Args: names(1, "the name of one VM"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Start{Start: &v1.AboutVM{Vm: args[0]}}})
+		},
+	}
 	o.flags(cmd)
+	return cmd
+}
+
+func resumeCommand(t Terminal) *cobra.Command {
+	o, r := ordering{asking: asking{Terminal: t}}, &v1.DoRequest{}
+	cmd := &cobra.Command{
+		Use: "resume HOST", Short: "End a host's maintenance, or cancel its leave",
+		Long: `Ends the maintenance of a host, or keeps a host that is leaving in the pool. VMs may run there again.
+
+With --move-back, the VMs that ran there when its last maintenance began migrate back, one at a time. Those that cannot
+migrate live are named, and stay. That also works if the maintenance has ended already, as after a reboot.`,
+		Args: names(1, "the name of one HOST"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			r.Order = &v1.DoRequest_Resume{Resume: &v1.AboutMember{Member: args[0]}}
+			return o.order(cmd.Context(), r)
+		},
+	}
+	o.flags(cmd)
+	cmd.Flags().BoolVar(&r.MoveBack, "move-back", false, "also move back the VMs that left the host for its maintenance")
 	return cmd
 }
 

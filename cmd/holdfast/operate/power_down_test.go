@@ -17,7 +17,6 @@ import (
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
-	"holdfast/xen/hypervisor"
 	inmemory "holdfast/xen/hypervisor/memory"
 )
 
@@ -30,7 +29,7 @@ type site struct {
 	mu       sync.Mutex
 	failure  error                                // of powering off
 	requests map[*daemontest.Member]chan struct{} // has an item if the host has asked to be powered off
-	guestsAt int                                  // how many guests hosts had when they asked
+	guestsAt int                                  // how many guests and twins hosts had when they asked
 	booted   []string                             // such as "db on a"
 	asked    []string                             // to shut down
 	names    map[model.VMID]string
@@ -46,7 +45,6 @@ func startSite(t *testing.T) *site {
 		m.ShutDown = func() error {
 			domains, err := m.Host.Remembered()
 			assert.NoError(t, err)
-			domains = slices.DeleteFunc(domains, func(d hypervisor.Remembered) bool { return d.Role == hypervisor.Standby }) // a twin never ran
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			if s.guestsAt += len(domains); s.failure == nil {
@@ -327,5 +325,38 @@ func TestStopKeepsOffWhatAPowerDownHasShutDown(t *testing.T) {
 		s.must("stop", "db")
 		s.boot(s.B)
 		s.requireBack("app")
+	})
+}
+
+func TestSecondUPSAddsItsHost(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		s := startSite(t)
+		s.must("power-down", "--confirm", "plant", "--except", "b")
+		s.awaitPowerOff(15*time.Second, s.A)
+
+		s.W.PowerOff()
+		time.Sleep(10 * time.Second)
+		_, errs, code := holdfast(t, s.B.Socket, "power-down", "--confirm", "plant", "--no-wait")
+		require.Equal(t, exitNoAnswer, code, errs)
+
+		s.boot(s.W)
+		s.B.Await(func(status *v1.StatusResponse) bool { return status.Majority })
+		succeeds(t, s.B, "power-down", "--confirm", "plant")
+		s.awaitPowerOff(15*time.Second, s.B)
+		s.boot(s.A, s.B)
+		s.requireBack("db", "app", "web")
+	})
+}
+
+func TestHostWithTheUPSGoesLast(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		s := startSite(t)
+		require.Contains(t, s.must("power-down", "--dry-run"), "a powers off last, and waits up to 2m0s")
+		succeeds(t, s.B, "power-down", "--confirm", "plant", "--no-wait") // NUT's secondaries act before its primary
+		s.must("power-down", "--confirm", "plant")
+		time.Sleep(time.Minute)
+		require.NotEmpty(t, s.requests[s.B])
+		require.Empty(t, s.requests[s.A], "b is still shutting down")
+		s.awaitPowerOff(90*time.Second, s.A) // but b cannot hold it up for ever
 	})
 }

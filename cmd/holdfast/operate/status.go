@@ -290,6 +290,9 @@ func memberState(m *v1.Member) string {
 	case v1.Member_WELL:
 		return "online"
 	case v1.Member_SILENT:
+		if m.OffAsPlanned {
+			return "off as planned"
+		}
 		return "UNREACHABLE"
 	}
 	return strings.ToLower(m.State.String())

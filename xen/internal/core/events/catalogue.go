@@ -26,7 +26,6 @@ var notices = []*Kind{
 	notice(model.NoticePromoted, Normal, "{vm} resumed on {member} from its last checkpoint."),
 	notice(model.NoticeStarted, Normal, "{vm} was booted on {member}."),
 	notice(model.NoticeStateLost, Critical, "{vm} has to reboot despite its level, because its memory state was lost. What it wrote to disk is intact."),
-	notice(model.NoticeHung, Warning, "{vm} was unresponsive for too long and is being restarted on {member}.").alerting(),
 	notice(model.NoticeRebooted, Normal, "{vm} rebooted itself and is booting on {member}."),
 	notice(model.NoticeFenced, Detail, "The old instance of {vm} on {member} was destroyed, because {vm} now runs elsewhere."),
 	notice(model.NoticeLevel, Normal, "{vm} now has level {detail}."),
@@ -71,7 +70,7 @@ var notices = []*Kind{
 	notice(model.NoticeNoQuorum, Critical, "{self} has no quorum, so no VM can fail over or start. Restore another member or the links to it; see holdfast status.").
 		clearedByAny("heard").reportedAs(ProblemNoQuorum),
 	notice(model.NoticeAmnesia, Warning, "The disk of {member} lost part of the pool's log. {member} does not vote until it has caught up. Check that disk.").alerting(),
-	notice(model.NoticeClone, Critical, "A second machine has the key of {member} and is refused: {detail}. Switch it off."),
+	Clone,
 	notice(model.NoticeOutgrown, Critical, "The Holdfast release on {member} is too old for the pool, so it runs nothing: {detail}. Upgrade it."),
 	notice(model.NoticeOverride, Critical, "An operator overrode the safety rules on {member}: {detail}"),
 	notice(model.NoticeDropped, Detail, "An override has dropped a VM, and {member} no longer serves it."), // Overridden names it
@@ -102,7 +101,10 @@ var notices = []*Kind{
 var (
 	witnessSuspected     = variant("suspected", Warning, "The witness {member} is unreachable on all links. If a host fails now, its VMs may not fail over until the witness is back.")
 	maintainedSuspected  = variant("suspected", Normal, "{member} is in maintenance, and is off or shutting down.")
-	powerDownSuspected   = variant("suspected", Normal, "{member} is off or unreachable during the power-down. No VM is running.")
+	powerDownSuspected   = variant("suspected", Normal, "{member} is off as planned for the power-down. No VM is running.")
+	powerDownNoQuorum    = variant("no-quorum", Normal, "{self} has no quorum while hosts are off for the power-down.")
+	plannedLinkDown      = variant("link-down", Detail, "Link {link} between {self} and {member} is down during maintenance or a power-down.")
+	vmOverride           = variant("override", Critical, "An operator overrode the safety rules for {vm} on {member}.")
 	powerDownOff         = variant("off", Normal, "{vm} is switched off during the power-down.")
 	firstCopy            = variant("recovery-late", Normal, "The first copy of {vm} to its recovery host {member} is in progress. Until it is complete, {vm} cannot be started there.")
 	exposedAfterFailOver = variant("exposed", Warning, "{vm} has no second host at its recovery site, and stops if {member} fails.")
@@ -143,7 +145,8 @@ var Overridden = composed("overridden", Critical, "A quorum override has dropped
 var (
 	Reconfigured  = define("reconfigured", Normal, "{vm} has its new configuration.")
 	Decided       = define("decided", Detail, "The pool has decided that {vm} resumes on {member}.")
-	Aborted       = define("aborted", Warning, "{vm} was destroyed because this host cannot protect it ({reason}). The pool fails it over or restarts it.")
+	Aborted       = define("aborted", Warning, "{vm} was destroyed because this host cannot protect it ({reason}). The pool fails it over or restarts it.").alertingEachTime()
+	Crashed       = define("crashed", Warning, "{vm} has crashed on {member}. Check the guest's log, unless somebody has destroyed its domain.").alertingEachTime()
 	ForcedOff     = define("forced-off", Warning, "{vm} had not shut down after {duration} and was destroyed, as in a power cut. Check its file systems. To allow more time, set its shutdown-timeout.")
 	StartWaits    = define("start-waits", Normal, "{vm} waits for {others}, as the start order demands.")
 	StartTimeout  = define("start-timeout", Warning, "{vm} no longer waits for {other}, which has not booted within {duration}. Check {other}, and whether {vm} works without it.")
@@ -170,7 +173,7 @@ var (
 // Events about disks and shared storage.
 var (
 	HostCache          = define("host-cache", Warning, "The emulated disks of {vm} use the page cache of {member} ({reason}). If that host fails, writes that the guest has not flushed can be lost.")
-	FlushFailed        = define("flush-failed", Warning, "A flush failed on the only disk copy of {vm}, so the VM is powered off. It restarts when a copy works again, with all data that it had flushed before. Check the disk.")
+	FlushFailed        = define("flush-failed", Warning, "A flush failed on the only disk copy of {vm}, so the VM is powered off. It restarts when a copy works again, with all data that it had flushed before. Check the disk.").alertingEachTime()
 	MirrorBypassed     = define("strayed", Warning, "{device} was reconfigured while {vm} was using it, and writes have bypassed the mirror. The other copy is fully resynced. This cannot happen any more once {vm} has been restarted.")
 	CopySetAside       = define("copy-set-aside", Warning, "{member} had disks named {vm} that belong to another VM or pool, or to an earlier installation. Nothing was deleted: see {folder}, and any device that they were on. Disks that create, import or restore made there are in .imported, beside that folder.").alerting()
 	ChangeSetAside     = define("disk-change-set-aside", Warning, "The disks of {vm} on {member} were or may have been modified from dom0. They are no longer its copy, and were not deleted: see {folder} on {member}.")
@@ -194,7 +197,7 @@ var (
 	BackupNotStored    = define("backup-not-stored", Warning, "{host} could not store a backup of {vm} in {destination}: {reason}. The earlier backups are kept, and it is retried.").clearedBy("backup-stored", "forgotten").reportedAs(ProblemBackupFailing)
 	BackupOverdue      = define("backup-overdue", Warning, "The scheduled backup of {vm} is overdue.").clearedBy("backup-stored", "forgotten").reportedAs(ProblemBackupOverdue)
 	BackupPruneFailed  = define("backup-prune-failed", Warning, "{host} could not delete old backups of {vm} in {destination}: {reason}.").alerting()
-	Restored           = define("restored", Normal, "The disks of {vm} were restored from a backup.")
+	Restored           = define("restored", Normal, "The disks of {vm} were restored from a backup.").planned()
 	RestoreFailed      = define("restore-failed", Warning, "{author} asked to {action}. Nothing was changed: {reason}.")
 	RestoreStuck       = variant("restore-failed", Critical, "The restore of {vm} cannot continue on {member}: {reason}. It is retried, and {vm} stays off.")
 	recoveryAdded      = define("recovery-added", Normal, "{vm} is getting a recovery copy on {member}.")
@@ -208,7 +211,7 @@ var (
 	AddressChanged = define("address-changed", Normal, "The addresses of {member} have changed: {changes}.")
 	VoteMoved      = define("vote-moved", Normal, "The vote of {from} has moved to {to}. The voting members are now {voters}.")
 	ClockSkew      = composed("clock", Warning, "A member's clock differs from that of this member.")
-	Clone          = variant("clone", Warning, "{text}").means("A second machine with the key of another member was refused.")
+	Clone          = notice(model.NoticeClone, Warning, "{detail}").means("A second machine with the key of another member was refused.")
 	Excluded       = composed("excluded", Critical, "The other members refuse this member.")
 	Stranger       = composed("stranger", Warning, "The machine at a member's address has an unexpected key.")
 	DaemonRestart  = composed("restart", Normal, "A member's daemon restarts for an upgrade.")
@@ -221,11 +224,11 @@ var (
 // Events about a power-down of the pool.
 var (
 	PowerDown = define("power-down", Warning, "{operator} is powering the pool down. Its VMs shut down, and start again when the hosts have booted.").
-			clearedByAny("powered-up").alerting()
+			clearedByAny("powered-up").planned()
 	PowerDownAlone = define("power-down-alone", Warning, "{member} has lost quorum during the power-down, and asks its own guests to shut down. Those whose disks are blocked end as in a power cut.")
 	PoweringOff    = define("powering-off", Normal, "{member} powers off.")
 	PowerOffFailed = define("power-off-failed", Warning, "{member} cannot power off: {reason}. If it still runs in 10 minutes, the VMs are started again.").alerting()
-	PoweredUp      = define("powered-up", Normal, "The power-down is over, and the VMs that ran before it are switched on.")
+	PoweredUp      = define("powered-up", Normal, "The power-down is over, and the VMs that ran before it are switched on.").planned()
 	PowerUpFailed  = define("power-up-failed", Warning, "{vm} stays off after the power-down: {reason}.").alerting()
 )
 
@@ -260,6 +263,7 @@ var (
 	ProblemRecoveryLate  = problem("recovery-late", Warning, "the recovery copy of %s is late", "the recovery copies of %s are late", "the copy is within its target")
 	ProblemBackupFailing = problem("backup-failing", Warning, "the backup of %s fails", "the backups of %s fail", "a backup is stored, or the schedule is turned off")
 	ProblemBackupOverdue = problem("backup-overdue", Warning, "the backup of %s is overdue", "the backups of %s are overdue", "a backup is stored, or the schedule is turned off")
+	ProblemPoweredDown   = problem("powered-down", Warning, "%s is still powered down", "%s are still powered down", "the hosts have booted, or the power-down is cancelled")
 	ProblemMaintenance   = problem("maintenance", Warning, "%s is still in maintenance", "%s are still in maintenance", "an operator has run `holdfast resume`")
 	ProblemResync        = problem("resync", Warning, "the resync of %s has not finished", "the resyncs of %s have not finished", "both copies are in sync")
 )

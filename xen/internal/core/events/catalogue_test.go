@@ -21,8 +21,8 @@ import (
 // plain returns a kind outside the catalogue, whose text is its argument.
 func plain(weight Weight) *Kind { return &Kind{code: "x", weight: weight, text: "{text}"} }
 
-// unreported are the notices that are for the daemon or for who gave an order.
-var unreported = []model.NoticeKind{model.NoticeDone, model.NoticeWaits, model.NoticeDocument}
+// unreported are the notices that are for the daemon or for who gave an order, and one that only the simulator causes.
+var unreported = []model.NoticeKind{model.NoticeDone, model.NoticeWaits, model.NoticeDocument, model.NoticeHung}
 
 func TestEveryNoticeHasARowInOperatorsTerms(t *testing.T) {
 	known := subject{detail: "some"}.fields()

@@ -25,6 +25,9 @@ func isAction(event *v1.Event) bool { return event.Kind == KindOrder || event.Au
 
 // duplicate reports whether an event equals the latest one on its subject, within RepeatAfter.
 func duplicate(list []*v1.Event, event *v1.Event) bool {
+	if AlertsEachTime(event) {
+		return false
+	}
 	for _, old := range slices.Backward(list) {
 		if isAction(old) { // it says nothing about its subject's state, and may have been copied late
 			continue

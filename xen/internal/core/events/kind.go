@@ -22,6 +22,8 @@ type Kind struct {
 	anySubject  bool     // those need not be about the same VM or member
 	problem     Problem  // what notifications report in its place, for as long as that lasts
 	alerts      bool     // it is sent although it is not critical, because it may leave no trace in the status
+	eachTime    bool     // and again if it recurs soon. Only one member raises it.
+	isPlanned   bool     // it is sent as a notice, outside any incident
 	flaps       bool     // a busy machine or a loose cable causes it again and again, so a series is collapsed
 	cause, veto string   // see hiddenBy
 }
@@ -67,6 +69,8 @@ func (k *Kind) clearedBy(codes ...string) *Kind { k.clears = codes; return k }
 func (k *Kind) clearedByAny(code string) *Kind  { k.anySubject = true; return k.clearedBy(code) }
 func (k *Kind) reportedAs(p Problem) *Kind      { k.problem = p; return k }
 func (k *Kind) alerting() *Kind                 { k.alerts = true; return k }
+func (k *Kind) alertingEachTime() *Kind         { k.eachTime = true; return k.alerting() }
+func (k *Kind) planned() *Kind                  { k.isPlanned = true; return k.alertingEachTime() }
 func (k *Kind) flapping() *Kind                 { k.flaps = true; return k }
 
 // hiddenBy makes the event a symptom of another one about the same subject, unless an event of the code veto lies between the two. A
@@ -103,6 +107,12 @@ func Alerts(event *v1.Event) bool {
 	k := kindOf(event)
 	return k.alerts || event.Weight == Critical && k.problem == ""
 }
+
+// AlertsEachTime reports whether an event is sent even if the same has happened shortly before.
+func AlertsEachTime(event *v1.Event) bool { return kindOf(event).eachTime }
+
+// IsPlanned reports whether an event tells of planned work, so that it is sent as a notice.
+func IsPlanned(event *v1.Event) bool { return kindOf(event).isPlanned }
 
 var field = regexp.MustCompile(`\{\w+\}`)
 

@@ -46,7 +46,9 @@ func TestReference(t *testing.T) {
 		if k.weight >= Warning && rules.clears != nil {
 			clears = "~" + strings.Join(rules.clears, "~, ~") + "~"
 		}
-		if Alerts(k.event("", "", "", nil)) {
+		if rules.isPlanned {
+			sent = "sent as a notice"
+		} else if Alerts(k.event("", "", "", nil)) {
 			sent = "sent"
 		} else if k.weight >= Warning && rules.problem != "" {
 			sent = fmt.Sprintf("problem ~%s~", rules.problem)

@@ -2,10 +2,8 @@ package events
 
 import (
 	"cmp"
-	"slices"
 
 	"holdfast/engine/model"
-	"holdfast/engine/pool"
 	"holdfast/xen/api"
 	"holdfast/xen/internal/core/node"
 )
@@ -18,6 +16,10 @@ type ReporterConfig struct {
 	Running func(model.VMID) bool
 	// PowerDown reports whether a power-down is in progress; nil: there never is one. It is called in the loop.
 	PowerDown func() bool
+	// PoweredOff returns the hosts that a power-down has off, and Restores whether a VM is to start from a backup that was written to
+	// a host's copy. Both are called in the loop.
+	PoweredOff func() model.NodeSet
+	Restores   func(model.VMID, model.NodeID) bool
 	// Count is called in the loop with each notice that is reported, for the metrics.
 	Count func(kind model.NoticeKind, vm, member, detail string)
 }
@@ -71,8 +73,17 @@ func (r *reporter) report(notice *model.Notice) {
 		k = witnessSuspected
 	case notice.Kind == model.NoticeSuspected && members.Maintenance.Has(notice.Node):
 		k = maintainedSuspected
-	case notice.Kind == model.NoticeSuspected && r.inPowerDown() && !slices.ContainsFunc(n.VMs(), func(c pool.Config) bool { return !c.Off }):
+	case notice.Kind == model.NoticeSuspected && r.cfg.PoweredOff().Has(notice.Node):
 		k = powerDownSuspected
+	case notice.Kind == model.NoticeNoQuorum && !r.cfg.PoweredOff().Empty():
+		k = powerDownNoQuorum
+	case notice.Kind == model.NoticeLinkDown && (members.Maintenance|r.cfg.PoweredOff())&model.Nodes(notice.Node, n.Self()) != 0:
+		k = plannedLinkDown // if the member stays reachable, the status has a to-do
+	case notice.Kind == model.NoticeOverride && notice.VM != 0:
+		if r.cfg.Restores(notice.VM, notice.Node) {
+			return // a restore ends with a forced start, and is reported as Restored
+		}
+		k = vmOverride
 	case notice.Kind == model.NoticeOff && r.inPowerDown():
 		k = powerDownOff
 	case notice.Kind == model.NoticeRecoveryLate && r.makesFirstCopy(notice.VM):

@@ -22,6 +22,7 @@ const (
 	DocumentEndpoint      = 10
 	DocumentQualification = 11
 	DocumentUnusedDisks   = 12
+	DocumentEvacuees      = 13
 
 	// Of a VM.
 	DocumentDefinition       = 1

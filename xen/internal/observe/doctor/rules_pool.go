@@ -20,6 +20,8 @@ func checkMembers(s *survey, r *report) string {
 	}
 	for _, m := range s.members {
 		switch {
+		case m.OffAsPlanned && m.facts == nil:
+			r.add(warning, about(m), "%s is off as planned.", m.Name).remedy("Switch it on when the work is done, or the power is back.")
 		case m.slow:
 			r.add(notChecked, about(m), "%s sends heartbeats, but did not answer %s in time. One of them may be overloaded.", m.Name, s.status.By).
 				remedy("Try again. If that fails too, read the log on %s.", m.Name).command("journalctl -u holdfastd")

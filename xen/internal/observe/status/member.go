@@ -1,6 +1,8 @@
 package status
 
 import (
+	"slices"
+
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
 	v1 "holdfast/xen/api/holdfast/v1"
@@ -43,6 +45,7 @@ func (w *view) describeMember(id model.NodeID) *v1.Member {
 	switch {
 	case !w.heard.Has(id):
 		m.State = v1.Member_SILENT
+		m.OffAsPlanned = w.cfg.PoweredOff().Has(id) || w.evacuated(id)
 	case w.members.Maintenance.Has(id):
 		m.State = v1.Member_MAINTENANCE
 	case w.members.Leaving.Has(id):
@@ -62,6 +65,12 @@ func (w *view) describeMember(id model.NodeID) *v1.Member {
 		}
 	}
 	return m
+}
+
+// evacuated reports whether a host is in maintenance, and is to run no VM.
+func (w *view) evacuated(id model.NodeID) bool {
+	runsThere := func(c pool.Config) bool { return c.Primary == id && !c.Off }
+	return w.members.Maintenance.Has(id) && !slices.ContainsFunc(w.pool.VMs(), runsThere)
 }
 
 // componentName names a component of a host. The names are also labels of metrics.

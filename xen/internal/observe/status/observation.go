@@ -12,6 +12,7 @@ type Observation struct {
 	*v1.StatusResponse
 	Unreachable []string        // the members that neither this one hears, nor any member that it hears
 	Maintenance []string        // the hosts in maintenance, reachable or not
+	PoweredOff  []string        // the hosts that a power-down has off, or is about to
 	NoNetwork   []string        // the hosts whose guest network is down
 	Unbootable  map[string]bool // the VMs that their other host could not boot
 	Resyncing   map[string]bool // the VMs with one copy whose resync nothing is known to hinder
@@ -25,7 +26,7 @@ func (r *Reporter) Observe() Observation {
 	o := Observation{
 		StatusResponse: w.status(), Resyncing: w.resyncing, Unbootable: map[string]bool{},
 		Unreachable: r.node.MemberNames(w.members.All() &^ w.reached), Maintenance: r.node.MemberNames(w.members.Maintenance),
-		NoNetwork: r.node.MemberNames(w.guestNetworkDown()),
+		NoNetwork: r.node.MemberNames(w.guestNetworkDown()), PoweredOff: r.node.MemberNames(r.cfg.PoweredOff()),
 	}
 	for id := range (w.heard &^ w.facts.Answered).All() {
 		since := r.reports[id].muteSince

@@ -53,6 +53,8 @@ type Config struct {
 	LastDrill func() *v1.Drill
 	// PowerDown adds a power-down of the pool to a status. It is called in the loop, and may be nil.
 	PowerDown func(*v1.StatusResponse)
+	// PoweredOff returns the hosts that a power-down has off. It is called in the loop.
+	PoweredOff func() model.NodeSet
 
 	Pool    string // the pool's name
 	Version string // of this program

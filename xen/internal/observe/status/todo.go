@@ -130,6 +130,9 @@ func (w *view) retiredToDo(part pool.Part, host string) todo.Item {
 // silentAdvice says what to do about a member that this one does not hear.
 func (w *view) silentAdvice(id model.NodeID) todo.Item {
 	name := w.node.MemberName(id)
+	if w.cfg.PoweredOff().Has(id) {
+		return todo.OffForPowerDown.Item("", name, name+" is off as planned. Switch it on if it does not boot when the power is back.")
+	}
 	kind, text := todo.Unreachable, name+" is unreachable. Check its power and its cables."
 	if w.members.Maintenance.Has(id) {
 		kind, text = todo.OffForMaintenance, name+" is in maintenance and unreachable. Switch it on when the work is done."

@@ -65,6 +65,7 @@ func (m *moveCommands) planMaintain(r request) (*plan, error) {
 			return nil, err
 		}
 	}
+	m.recordEvacuees(p)
 	p.action = "put " + p.member + " into maintenance"
 	p.result = p.member + " is in maintenance. Its VMs are migrated away where possible; do not switch it off before they are."
 	p.explain = func(code model.Code, _ string) error {

@@ -170,7 +170,7 @@ func (f *follower) progressBeforeAnswer(status *v1.StatusResponse, p *plan) *v1.
 		return f.awaitingQuorum()
 	}
 	c := f.node.Pool().VM(p.order.VM)
-	progress := &v1.Operation{State: v1.Operation_RUNNING, Text: cmp.Or(f.cfg.Status.DescribeCheck(&c), "In progress.")}
+	progress := &v1.Operation{State: v1.Operation_RUNNING, Text: cmp.Or(p.progress, f.cfg.Status.DescribeCheck(&c), "In progress.")}
 	for _, v := range status.Vms {
 		switch {
 		case v.Name != p.vm:

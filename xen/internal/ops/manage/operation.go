@@ -64,6 +64,7 @@ func (m *runner) start(r request, planner planner) *operation {
 		m.operations = append(m.operations, op)
 		m.operations = slices.Delete(m.operations, 0, max(0, len(m.operations)-maxOperations))
 		op.record = m.recordFor(r, op.plan)
+		op.plan.record = op.record
 		m.follower.add(op)
 		m.begin(op)
 		return op
@@ -114,6 +115,10 @@ func (m *runner) prepare(op *operation) {
 
 func (m *runner) submit(op *operation) {
 	p := op.plan
+	if p.local && p.followUp != nil {
+		m.followUp(op)
+		return
+	}
 	if p.local {
 		m.conclude(op, p.answer(v1.DoResponse_DONE, p.result))
 		return

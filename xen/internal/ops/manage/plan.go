@@ -40,8 +40,10 @@ type plan struct {
 	policies    *v1.PolicyPlan
 	setsLevelOf func(vm string) bool
 
-	// record is that of a command that carries disk data, which begins with the transfer. It is nil for any other.
+	// record is nil until the operation starts, except for a command that carries disk data, whose record begins with the transfer.
 	record *operations.Record
+	// progress says how far followUp is, if the status does not.
+	progress string
 
 	// begin comes first, and a caller that does not wait for the answer still waits for it. undo reverts it if the order is
 	// refused, and must not step the engine. Both return at once, and call done in the loop.

@@ -33,7 +33,7 @@ func (m *disruptionCommands) inspectPowerDown(ctx context.Context, r request) (p
 		return failing(answerRefusal(err)), nil
 	}
 	return func(request) (*plan, error) {
-		return powerPlan("power the pool down", planned.Preview, func(ctx context.Context) error { return m.cfg.Power.Begin(ctx, planned) }), nil
+		return m.powerPlan("power the pool down", planned.Preview, func(ctx context.Context) error { return m.cfg.Power.Begin(ctx, planned) }), nil
 	}, nil
 }
 
@@ -45,14 +45,21 @@ func (m *disruptionCommands) planCancelPowerDown(r request) (*plan, error) {
 	if err != nil {
 		return nil, answerRefusal(err)
 	}
-	return powerPlan("cancel the power-down", preview, m.cfg.Power.Cancel), nil
+	return m.powerPlan("cancel the power-down", preview, m.cfg.Power.Cancel), nil
 }
 
-func powerPlan(action string, preview power.Preview, do func(context.Context) error) *plan {
+// powerPlan stores its change in begin, so that even a caller who does not wait learns whether it has taken effect. The recipe for a
+// UPS relies on that.
+func (m *disruptionCommands) powerPlan(action string, preview power.Preview, do func(context.Context) error) *plan {
 	return &plan{
 		local: true, unconditional: true, action: action,
 		result: preview.Text, consequence: preview.Text, impact: preview.Impact, warning: preview.Warning,
-		prepare: func(ctx context.Context) error { return answerRefusal(do(ctx)) },
+		begin: func(done func(error)) {
+			go func() {
+				err := answerRefusal(do(m.node.Context()))
+				m.node.Post(func() { done(err) })
+			}()
+		},
 	}
 }
 

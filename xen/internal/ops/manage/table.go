@@ -70,7 +70,7 @@ func (m *Manager) table() map[string]command {
 		"maintain":       {role: api.Operator, inspect: m.moves.inspectMaintain, impact: m.moves.evacuationImpact},
 		"drop_twins":     {role: api.Operator, plan: m.moves.planDropTwins},
 		"leave":          {role: api.Operator, inspect: m.moves.inspectLeave, impact: m.moves.leaveImpact},
-		"resume":         {role: api.Operator, plan: m.moves.planResume, impact: says(resumeImpact)},
+		"resume":         {role: api.Operator, inspect: m.moves.inspectResume, impact: says(resumeImpact)},
 		"clear":          {role: api.Operator, plan: m.planClear, impact: says(clearImpact)},
 		"restart_daemon": {role: api.Admin, line: typed("upgrade {member}"), inspect: m.disruptions.inspectRestartDaemon},
 		"drill":          {role: api.Admin, line: typed("drill {member}"), confirm: confirmDrill, inspect: m.disruptions.inspectDrill},

@@ -1,6 +1,7 @@
 package power
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"holdfast/engine/model"
+	"holdfast/engine/pool"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/internal/core/events"
@@ -21,6 +23,9 @@ import (
 
 // CancelCommand ends a power-down.
 const CancelCommand = "holdfast power-down --cancel"
+
+// storeTimeout bounds the wait for the log, because the caller may have another way to shut its host down.
+const storeTimeout = 15 * time.Second
 
 // Request asks for a power-down.
 type Request struct {
@@ -38,8 +43,10 @@ type Preview struct {
 type Plan struct {
 	Preview
 	next record
-	// joins says that the same hosts are on their way down already. Several of them may watch the same UPS.
-	joins bool
+	// stored says that there is nothing to add to the power-down that is under way. Several hosts may watch the same UPS.
+	stored bool
+	// replaces is the time of a power-down that is over, although the record may not say so yet.
+	replaces time.Time
 }
 
 func isOld(err error) bool { return errors.Is(err, cluster.ErrUnsupported) }
@@ -64,10 +71,18 @@ func (c *Controller) plan(q Request, s *survey) (*Plan, error) {
 	case stored.Format > format:
 		return nil, upgrade.Refuse(model.CodeOldMember, "holdfast upgrade", "A later release has stored the last power-down. Upgrade %s first.", n.SelfName())
 	case stored.Phase == down && !s.hasBooted(&stored):
-		p.next, p.joins, p.Warning = stored, true, " The power-down by "+stored.Author+" is under way already, and keeps its options."
+		p.next, p.Warning = stored, " The power-down by "+stored.Author+" is under way already, and keeps its timeout and its hosts."
+		before := stored.hosts(n.Members().Hosts)
+		p.chooseHosts(c, n.Members().Hosts&^q.Except&^before, s)
+		addsHosts := p.next.hosts(n.Members().Hosts) != before
+		if addsHosts && !n.Decides() {
+			return nil, upgrade.Refuse(model.CodeNoMajority, "holdfast status", "%s has no quorum, so no host can join the power-down.", n.SelfName())
+		}
+		p.stored = !addsHosts && (p.next.Last == stored.Last || !n.Decides())
 	case !n.Decides():
 		return nil, upgrade.Refuse(model.CodeNoMajority, "holdfast status", "%s has no quorum, so the pool cannot record which VMs to start again.", n.SelfName())
 	default:
+		p.replaces = stored.Time
 		p.chooseHosts(c, n.Members().Hosts&^q.Except, s)
 	}
 	hosts := p.next.hosts(n.Members().Hosts)
@@ -80,6 +95,10 @@ func (c *Controller) plan(q Request, s *survey) (*Plan, error) {
 	}
 	p.Text += " When the hosts have booted again, the VMs that ran start by themselves."
 	p.Impact = c.impact(&p.next)
+	if hosts.Has(p.next.Last) && hosts.Len() > 1 {
+		p.Impact += fmt.Sprintf(" %s powers off last, and waits up to %v for the other hosts.", n.MemberName(p.next.Last), lastHostWait)
+	}
+	p.Impact += " The battery also has to last for a host's own shutdown, which these times do not include."
 	return p, nil
 }
 
@@ -96,6 +115,9 @@ func (p *Plan) chooseHosts(c *Controller, hosts model.NodeSet, s *survey) {
 		default:
 			p.next.Boots[id] = r.Boot
 		}
+	}
+	if _, goes := p.next.Boots[c.node.Self()]; goes {
+		p.next.Last = c.node.Self()
 	}
 }
 
@@ -122,15 +144,22 @@ func (c *Controller) impact(r *record) string {
 
 // Begin stores a plan, after which the hosts carry it out.
 func (c *Controller) Begin(ctx context.Context, p *Plan) error {
-	if p.joins {
+	if p.stored {
 		return nil
 	}
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+	var joined bool
 	n, next := c.node, p.next
 	next.Time = time.Now().UTC()
 	err := n.Rewrite(ctx, func() (model.Order, error) {
 		stored := c.record()
-		if stored.Phase == down && maps.Equal(stored.Boots, next.Boots) { // another member was faster
-			return model.Order{}, errSuperseded
+		joined = stored.Phase == down && !stored.Time.Equal(p.replaces)
+		if joined { // also if another member was only just faster
+			boots := maps.Clone(next.Boots)
+			maps.Copy(boots, stored.Boots)
+			stored.Boots, stored.Last = boots, cmp.Or(next.Last, stored.Last)
+			return n.Write(recordKey, stored), nil
 		}
 		next.VMs = stored.VMs // the power may fail again before the pool is up
 		for _, v := range n.VMs() {
@@ -141,10 +170,10 @@ func (c *Controller) Begin(ctx context.Context, p *Plan) error {
 		return n.Write(recordKey, next), nil
 	})
 	switch {
-	case errors.Is(err, errSuperseded):
-		return nil
 	case err != nil:
 		return undecided(err)
+	case joined:
+		return nil
 	}
 	c.begun.Store(next.Time.UnixNano())
 	c.cfg.Events.Say(events.PowerDown, "", "", next.Author)
@@ -174,6 +203,8 @@ func (c *Controller) PlanCancel() (Preview, error) {
 
 // Cancel ends the power-down, and has the VMs started without waiting for any host.
 func (c *Controller) Cancel(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
 	for {
 		var seen record
 		if err := c.node.Do(func() { seen = c.record() }); err != nil || seen.Phase == none {
@@ -193,6 +224,18 @@ func (c *Controller) InProgress() bool { return c.record().Phase != none }
 
 // GoingDown reports whether a VM that was started now would be shut down again. It is for the loop.
 func (c *Controller) GoingDown() bool { return c.record().Phase == down }
+
+// PoweredOff returns the hosts whose silence the power-down explains. It is for the loop.
+func (c *Controller) PoweredOff() model.NodeSet {
+	n, r := c.node, c.record()
+	if r.Phase == none || slices.ContainsFunc(n.VMs(), func(v pool.Config) bool { return !v.Off }) {
+		return 0
+	}
+	if boot, went := r.Boots[n.Self()]; went && boot != c.cfg.Boot && n.Uptime() > returnTime {
+		return 0 // the power is back, so the others are overdue
+	}
+	return r.hosts(n.Members().Hosts)
+}
 
 // Describe adds the power-down to a status, if there is one. The pool promises nothing meanwhile. It is for the loop.
 func (c *Controller) Describe(s *v1.StatusResponse) {

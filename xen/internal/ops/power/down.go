@@ -1,6 +1,7 @@
 package power
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -23,6 +24,8 @@ const (
 	// grace is how long a host waits beyond the guests' own time: for a guest that cannot be destroyed, and at the end for the
 	// last writes to reach the other copies.
 	grace = 30 * time.Second
+	// lastHostWait is how long the last host waits for the others to shut down.
+	lastHostWait = 2 * time.Minute
 	// leaveTime lets the other members hear that this host goes on purpose, so that they count no fault against it.
 	leaveTime = 2 * time.Second
 	// stayAfter is how long after its attempt to power off a host that still runs concludes that the power has not failed.
@@ -37,6 +40,7 @@ type due struct {
 	ask     []hypervisor.Domain // to ask directly
 	ended   bool                // no guest is waited for any longer
 	settled bool                // and their homes have closed the disks
+	waits   bool                // this host goes last, and another one still runs
 }
 
 // stepDown takes this host's next step in the phase down.
@@ -92,9 +96,23 @@ func (c *Controller) stepDown(ctx context.Context, r *record) error {
 	if w.endedAt.IsZero() { // the survey is older than that, and does not know of the last writes
 		w.endedAt = time.Now()
 	} else if _, goes := r.Boots[n.Self()]; goes && (d.settled && s.quiet() || time.Since(w.endedAt) >= grace) {
-		c.powerOff(r)
+		w.readyAt = cmp.Or(w.readyAt, time.Now())
+		if !d.waits || time.Since(w.readyAt) >= lastHostWait {
+			c.powerOff(ctx, r)
+		}
 	}
 	return err
+}
+
+// othersRun reports whether another host that is to power off still sends heartbeats. It does so until late in its shutdown, after
+// the guests outside the pool have ended. It is for the loop.
+func (c *Controller) othersRun(r *record) bool {
+	for _, other := range c.node.Others() {
+		if _, goes := r.Boots[other.ID]; goes && other.Up != 0 {
+			return true
+		}
+	}
+	return false
 }
 
 // hasBooted reports whether a host that was to power off has booted since. It has power, then.
@@ -123,6 +141,7 @@ func (c *Controller) due(r *record, s *survey) (d due) {
 	n, w := c.node, &c.work
 	stages := map[uint32][]pool.Config{}
 	d.settled = true
+	d.waits = r.Last == n.Self() && c.othersRun(r)
 	for _, v := range n.VMs() {
 		d.settled = d.settled && c.cfg.Inventory.Unsettled(&v).Empty()
 		if c.running(&v) && (!w.alone || v.Primary == n.Self()) {
@@ -213,9 +232,14 @@ func (c *Controller) stopOne(ctx context.Context, r *record, vm model.VMID) erro
 }
 
 // powerOff powers this host off, unless the power-down is cancelled at the last moment.
-func (c *Controller) powerOff(r *record) {
+func (c *Controller) powerOff(ctx context.Context, r *record) {
 	n := c.node
 	c.leave(true)
+	ctx, cancel := context.WithTimeout(ctx, grace)
+	defer cancel()
+	if err := c.cfg.Guests.DropTwins(ctx, true); err != nil {
+		n.Log().Warn("powering off with domains left", "error", err)
+	}
 	var now record
 	if !n.Sleep(leaveTime) || n.Do(func() { now = c.record() }) != nil || !now.is(r) {
 		return
@@ -239,11 +263,7 @@ func (c *Controller) stay() {
 
 func (c *Controller) leave(leaving bool) {
 	c.leaving.Store(leaving)
-	event := model.Event{Kind: model.EventLeaving}
-	if leaving {
-		event.Flags = model.FlagOn
-	}
-	c.node.Post(func() { c.node.Step(&event) })
+	c.node.Post(func() { c.cfg.Guests.SetDeparting(leaving) })
 }
 
 // say adds an event about this host.

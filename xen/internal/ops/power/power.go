@@ -68,6 +68,7 @@ type work struct {
 	alone       bool                 // it has had no quorum for aloneAfter
 	stages      map[uint32]time.Time // when the turn of each came, by rank
 	endedAt     time.Time            // when the last guest had ended
+	readyAt     time.Time            // since when only other hosts keep this one from powering off
 	offAt       time.Time            // when it tried to power the host off
 }
 

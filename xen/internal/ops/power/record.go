@@ -34,6 +34,8 @@ type record struct {
 	Seconds *uint32 `json:"seconds,omitempty"`
 	// Boots has the hosts that power off, each with the boot that is to end. In the phase up, the VMs wait for these hosts.
 	Boots map[model.NodeID]string `json:"boots,omitempty"`
+	// Last is the host that was given the command most recently. It waits for the others, because its halt may switch their UPS off.
+	Last model.NodeID `json:"last,omitempty"`
 	// VMs are switched on in the phase up.
 	VMs []model.VMID `json:"vms,omitempty"`
 	// Confirmations only makes a host's confirmation differ from the stored document, so that the log has to decide it.

@@ -16,6 +16,7 @@ func TestPlannedMovesAreChecked(t *testing.T) {
 		moves       int
 	}{
 		"migrate":                     {steps: "w$ migrate db", moves: 1},
+		"move back":                   {steps: "w$ maintain a\nw$ resume a --move-back", moves: 2},
 		"maintain":                    {steps: "w$ maintain a\nw$ resume a", moves: 1},
 		"a host's reboot":             {steps: "a$ maintain --until-boot\npower-off a keep\nwait 3s\npower-on a", moves: 1},
 		"with a shutdown":             {steps: "w$ migrate db --shutdown"},

@@ -117,6 +117,7 @@ func (v *VM) checkDomain() {
 			case state == hypervisor.Rebooted:
 				i.ended(model.FlagOn)
 			default:
+				v.env.Say(events.Crashed)
 				i.Died()
 			}
 		})

@@ -249,5 +249,7 @@ func (l *Ledger) finishNotes() {
 
 // Expire forgets the notes that were reported long ago.
 func (l *Ledger) Expire(now time.Time) {
-	maps.DeleteFunc(l.Recent, func(_ string, at time.Time) bool { return now.Sub(at).Abs() > noteMemory })
+	maps.DeleteFunc(l.Recent, func(key string, at time.Time) bool {
+		return now.Sub(at).Abs() > noteMemory && !slices.ContainsFunc(l.Notes, func(n Note) bool { return n.Key == key })
+	})
 }

@@ -73,6 +73,10 @@ func (m *Machine) Step(l *Ledger, in *Input, sends bool) {
 	if !sends {
 		return
 	}
+	for _, n := range s.notices {
+		m.post(l, s, s.notice(n), ID{})
+		l.remember(n.Key, n.Time) // notes are finished in order, and an earlier one may not be due yet
+	}
 	if len(s.notes) == 0 {
 		l.finishNotes()
 	}
@@ -111,8 +115,14 @@ func (m *Machine) observe(l *Ledger, in *Input) *situation {
 	noted, keys := map[ID]time.Time{}, map[string]bool{}
 	for _, n := range l.Notes {
 		noted[n.ID] = timeOr(m.noted, n.ID, in.Now)
-		if !keys[n.Key] && !l.repeats(n) && !s.mutesNote(n) {
-			keys[n.Key], s.notes = true, append(s.notes, n)
+		if keys[n.Key] || l.repeats(n) || s.mutesNote(n) {
+			continue
+		}
+		keys[n.Key] = true
+		if n.Planned {
+			s.notices = append(s.notices, n)
+		} else {
+			s.notes = append(s.notes, n)
 		}
 	}
 	if m.wasOpen && len(l.Open) == 0 {
@@ -237,9 +247,15 @@ func (m *Machine) close(l *Ledger, s *situation) {
 	l.closeAll()
 }
 
-func (m *Machine) send(l *Ledger, s *situation, text text, thread ID) ID {
+func (m *Machine) post(l *Ledger, s *situation, text text, thread ID) ID {
 	id := l.next(m.origin)
 	l.post(Message{ID: id, Thread: thread, Time: s.Now, Subject: text.subject, Body: text.body}, s.Channels)
+	return id
+}
+
+// send posts a message that tells of all notes.
+func (m *Machine) send(l *Ledger, s *situation, text text, thread ID) ID {
+	id := m.post(l, s, text, thread)
 	for _, n := range s.notes {
 		l.remember(n.Key, n.Time)
 	}

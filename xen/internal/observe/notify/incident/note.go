@@ -16,6 +16,7 @@ type Note struct {
 	Key      string    `json:"key"`
 	Time     time.Time `json:"time"`
 	Critical bool      `json:"critical,omitempty"`
+	Planned  bool      `json:"planned,omitempty"` // it is sent at once as a notice, and is no part of an incident
 	VM       string    `json:"vm,omitempty"`
 	Member   string    `json:"member,omitempty"`
 	// Text is that of an event. A failover has none: its Member is the host that failed.
@@ -37,5 +38,9 @@ func Failover(at time.Time, vm, revision, from, to string, resumed bool) Note {
 func NoteOf(e *v1.Event) (Note, bool) {
 	critical := e.Weight == v1.Event_CRITICAL
 	n := Note{Key: e.Kind + "/" + e.Vm + "/" + e.Member, Time: e.Time.AsTime(), Critical: critical, VM: e.Vm, Member: e.Member, Text: e.Text}
+	n.Planned = events.IsPlanned(e)
+	if events.AlertsEachTime(e) {
+		n.Key += "/" + n.Time.Format(time.RFC3339Nano)
+	}
 	return n, events.Alerts(e)
 }

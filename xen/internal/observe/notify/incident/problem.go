@@ -28,6 +28,12 @@ func (p Problem) known() bool { return p.Kind.Weight() != 0 }
 // Assess returns the problems that one member sees.
 func Assess(o status.Observation) []Problem {
 	problems := memberProblems(o)
+	if o.PowerDown != nil {
+		problems = append(problems, Problem{Kind: events.ProblemPoweredDown, Name: "the pool"})
+	}
+	if !o.Majority && len(o.PoweredOff) > 0 { // no VM is on that would need it
+		return problems
+	}
 	if !o.Majority { // what it knows of the VMs may be outdated
 		return append(problems, Problem{Kind: events.ProblemNoQuorum, Name: o.By, Members: []string{o.By}})
 	}
@@ -58,6 +64,7 @@ func memberProblems(o status.Observation) (problems []Problem) {
 			problems = append(problems, Problem{Kind: kind, Name: name, Members: []string{m.Name}})
 		}
 		switch lost := slices.Contains(o.Unreachable, m.Name); {
+		case slices.Contains(o.PoweredOff, m.Name): // ProblemPoweredDown stands for it
 		case lost && m.Role == "witness":
 			add(events.ProblemWitnessLost, m.Name)
 		case lost:

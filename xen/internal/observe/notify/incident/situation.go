@@ -24,6 +24,7 @@ type situation struct {
 	*Input
 	findings []finding
 	notes    []Note   // those to report, without duplicates
+	notices  []Note   // likewise, those of planned work
 	told     []string // of all open incidents
 	settling bool     // the pool is not redundant, but for less than settleTime
 }
@@ -58,7 +59,9 @@ func (s *situation) judge(p Problem, sp *spell, inMaintenance bool) finding {
 		expected := s.has(settings.Planned, p.Members...) && !failed && !slices.ContainsFunc(p.Members, s.knowsLost)
 		f.muted = expected || s.has(settings.ByOperator, append([]string{p.VM}, p.Members...)...)
 		// A resync needs nobody. If a failure has made it necessary, that failure is reported.
-		if f.planned = p.Kind == events.ProblemResync || p.Kind == events.ProblemMaintenance || inMaintenance && !failed && p.Kind != events.ProblemOutOfService; f.planned {
+		routine := p.Kind == events.ProblemResync || p.Kind == events.ProblemMaintenance || p.Kind == events.ProblemPoweredDown
+		f.planned = routine || inMaintenance && !failed && p.Kind != events.ProblemOutOfService
+		if f.planned {
 			delay = s.Settings.Alert.Quiet
 		}
 	}
@@ -106,10 +109,11 @@ func (s *situation) followsFromLoss(f finding) bool {
 }
 
 // troubled reports whether an incident has to stay open. A problem that is muted, or expected of maintenance, only counts if it was
-// reported. A resync does count: the all-clear promises two copies.
+// reported. A resync does count: the all-clear promises two copies. So does a power-down, which hides other problems.
 func (s *situation) troubled() bool {
 	return s.settling || slices.ContainsFunc(s.findings, func(f finding) bool {
-		return s.wasTold(f.told) || !f.muted && (!f.planned || f.due || f.Kind == events.ProblemResync)
+		delaysAllClear := f.Kind == events.ProblemResync || f.Kind == events.ProblemPoweredDown
+		return s.wasTold(f.told) || !f.muted && (!f.planned || f.due || delaysAllClear)
 	})
 }
 

@@ -59,6 +59,13 @@ func (s *situation) alert(i *Incident, reminder bool) text {
 	return s.finish(label, s.title(fresh), &b)
 }
 
+// notice words the message about planned work.
+func (in *Input) notice(n Note) text {
+	var b body
+	b.paragraph(in.clock(n.Time) + ": " + n.Text)
+	return in.finish("notice", firstSentence(n.Text), &b)
+}
+
 // title is the most serious of the problems and notes.
 func (s *situation) title(problems []Problem) string {
 	lines := clauses(problems)
