@@ -34,7 +34,7 @@ export RAPID_SEED ?= 1
 # The same for the faults of TestTorture. An empty value draws new ones.
 export HOLDFAST_SEED ?= 1
 # Programs without which some tests are skipped.
-TEST_TOOLS  = mailpit mandoc ovs-vsctl promtool qemu-img restic
+TEST_TOOLS  = mailpit mandoc ovs-vsctl promtool qemu-img restic upsc
 # After make test, make test-all runs PLAIN in full: the packages whose sweeps -short cuts down. It runs RACE with -short under the
 # race detector: the command, the daemon, the lab, and the other packages that start goroutines.
 PLAIN       = ./xen/internal/testbed/backend ./xen/internal/testbed/campaign \
@@ -190,7 +190,7 @@ endif
 	@$(MAKE) --no-print-directory script-test browser-test
 	@$(HAVE_RELEASED) || echo "make test-all: the pool of mixed versions may have been SKIPPED: $(NO_RELEASED)"
 
-test-deps: debian-test-deps $(NPM) $(TOOLS)/bin/mailpit $(TOOLS)/bin/promtool $(TOOLS)/bin/ovs-vsctl ## install what tests need: Chromium, Node, npm packages, Mailpit, mandoc, promtool, Open vSwitch, restic
+test-deps: debian-test-deps $(NPM) $(TOOLS)/bin/mailpit $(TOOLS)/bin/promtool $(TOOLS)/bin/ovs-vsctl ## install what tests need: Chromium, Node, npm packages, Mailpit, mandoc, promtool, Open vSwitch, restic, NUT
 
 SUDO ?= sudo
 debian-test-deps:
@@ -200,6 +200,7 @@ debian-test-deps:
 	command -v npm >/dev/null || missing="$$missing npm"; \
 	command -v mandoc >/dev/null || missing="$$missing mandoc"; \
 	command -v restic >/dev/null || missing="$$missing restic"; \
+	[ -x /lib/nut/dummy-ups ] || missing="$$missing nut-server nut-client"; \
 	command -v ovsdb-tool >/dev/null || missing="$$missing openvswitch-common"; \
 	[ -n "$$missing" ] || exit 0; \
 	sudo=""; [ "$$(id -u)" = 0 ] || sudo='$(SUDO)'; \

@@ -2,6 +2,7 @@ package operate
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -56,6 +57,7 @@ func TestCancelledMoveBackCanBeRepeated(t *testing.T) {
 		s.must("resume", "a")
 		answer := &v1.DoResponse{}
 		require.NoError(t, protojson.Unmarshal([]byte(s.must("resume", "a", "--move-back", "--no-wait", "--json")), answer))
+		synctest.Wait() // until it has turned to the first VM
 		s.must("cancel", answer.OperationId)
 		time.Sleep(20 * time.Second)
 		s.requireOn("b", "web")

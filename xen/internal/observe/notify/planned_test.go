@@ -43,6 +43,7 @@ func TestRestoreIsANotice(t *testing.T) {
 			done(t, host, &v1.DoRequest{Order: &v1.DoRequest_Stop{Stop: &v1.AboutVM{Vm: "db"}}})
 			p.after(5)
 			restore := &v1.DoRequest{Confirm: "db", Order: &v1.DoRequest_Restore{Restore: &v1.Restore{Vm: "db"}}}
+			restore.Expect = host.Status().Vms[0].Revision
 			answer, err := daemontest.Client(host.Socket).(api.TransferClient).Upload(t.Context(), restore, bytes.NewReader(backup.Bytes()))
 			require.NoError(t, err)
 			require.Equal(t, v1.DoResponse_DONE, answer.State, answer.Text)

@@ -64,7 +64,7 @@ func maintain(a *author) {
 	}
 	a.run("any", "maintain %s", host)
 	a.wait(100*time.Millisecond, 3*time.Second)
-	a.run("any", "resume %s", host)
+	a.run("any", "resume %s%s", host, pick(a, "", " --move-back"))
 }
 
 // moveCopy may take the copy off the VM's own volume, which is then given to another VM.
