@@ -29,6 +29,7 @@ var (
 	GuestNetworkDown = define("GUEST_NETWORK_DOWN", "The guest network on {member} is down.")
 	AddressesChanged = define("ADDRESSES_CHANGED", "{member} has new addresses, and no quorum with which to publish them.").resolvedBy("address NAME=ADDRESS")
 	PeerNotFound     = define("PEER_NOT_FOUND", "{member} does not answer at the address that was configured for it.").resolvedBy("address {member}=ADDRESS")
+	WrongPeer        = define("WRONG_PEER", "Another machine answers at the address that was configured for {member}.").resolvedBy("address {member}=ADDRESS")
 	PeerUnknown      = define("PEER_UNKNOWN", "An address is configured for {member}, which is not in the pool.").resolvedBy("address {member}=")
 	Stranger         = define("STRANGER", "A machine with an unknown key connects, or has the address of {member}.")
 	Clone            = define("CLONE", "A second machine has the key of {member}.")

@@ -68,7 +68,7 @@ func (c *Cluster) peersToDo() (items []todo.Item) {
 			items = append(items, todo.PeerUnknown.Item("", name, text))
 		case id != model.NoNode && c.wrongPeers[name]:
 			text := fmt.Sprintf("the machine at %s is not %s. %s", address, name, correct)
-			items = append(items, todo.PeerNotFound.Item("", name, text))
+			items = append(items, todo.WrongPeer.Item("", name, text))
 		case id != model.NoNode:
 			text := fmt.Sprintf("%s does not answer at %s yet. %s", name, address, correct)
 			items = append(items, todo.PeerNotFound.Item("", name, text))

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"holdfast/xen/api"
+	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/api/holdfast/v1/holdfastv1connect"
 	"holdfast/xen/hypervisor/memory"
 )
@@ -27,6 +28,8 @@ type Shell struct {
 	Dial      func(socket string) holdfastv1connect.PoolClient
 	Restart   func(context.Context) error
 	Installed func(context.Context) (string, error)
+	// Unchanged has to be called if the command fails and says that it has changed nothing. Its argument may be nil.
+	Unchanged func(refusal *v1.DoResponse)
 }
 
 const (
@@ -48,6 +51,9 @@ type command struct {
 	mu     sync.Mutex
 	output bytes.Buffer
 	exit   int
+
+	unchanged bool // see Shell.Unchanged
+	refusal   *v1.DoResponse
 }
 
 func (c *command) Write(b []byte) (int, error) {
@@ -70,7 +76,7 @@ func (c *command) lastLine() string {
 // refused reports whether the command says that it has had no effect.
 func (c *command) refused() bool {
 	const exitUsage = 2
-	return c.exit == exitUsage || c.exit != 0 && strings.Contains(strings.ToLower(c.text()), "nothing was changed")
+	return c.exit == exitUsage || c.exit != 0 && c.unchanged
 }
 
 // flag returns the value of a flag, or "".
@@ -187,6 +193,7 @@ func (w *world) beginProgram(c *command, limit time.Duration, program CommandLin
 			return conn, err
 		})
 	}}
+	shell.Unchanged = func(refusal *v1.DoResponse) { c.unchanged, c.refusal = true, refusal }
 	w.say("%s$ holdfast %s", m.label, strings.Join(c.args, " "))
 	return func() {
 		ctrlC := time.AfterFunc(limit, cancel)

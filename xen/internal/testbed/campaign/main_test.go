@@ -32,6 +32,7 @@ func commands(on campaign.Shell) *cobra.Command {
 	root := &cobra.Command{Use: "holdfast", SilenceErrors: true, SilenceUsage: true}
 	root.AddCommand(operate.Commands(operate.Terminal{
 		In: strings.NewReader(""), Out: on.Output, Err: on.Output, Now: time.Now, Dial: on.Dial, Restart: on.Restart, Installed: on.Installed,
+		Unchanged: on.Unchanged,
 	})...)
 	return root
 }

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"holdfast/engine/model"
@@ -198,7 +197,8 @@ func (w *world) startVM(name string) *command {
 			w.begin(c, recoveryTime)()
 		}
 	}
-	if host, err := w.resolve(name + ".primary"); err == nil && strings.Contains(c.text(), "Run this command there") {
+	// Only its own host can start a VM that is about to get a device.
+	if host, err := w.resolve(name + ".primary"); err == nil && c.refusal.GetCode() == "INVALID" && c.refusal.Member == host.name() {
 		c = &command{at: host, args: c.args}
 		w.begin(c, recoveryTime)()
 	}
