@@ -10,6 +10,7 @@ import (
 
 	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/core/todo"
 	"holdfast/xen/member"
 )
 
