@@ -74,7 +74,7 @@ func TestVMFromCreateToDelete(t *testing.T) {
 
 	assert.Zero(t, b.count(`[data-action=delete]`), "it runs")
 	b.click(`[data-action=stop]`)
-	confirm("erp is off")
+	confirm("erp is switched off")
 	b.click(`[data-action=delete]`)
 	b.seeText(dialog("ready"), "ALL ITS DATA")
 	b.click(`input[name=confirm]`)

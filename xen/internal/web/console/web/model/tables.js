@@ -42,6 +42,7 @@ export const commandRoles = /** @type {const} */ ({
   protect_guest: "admin",
   mute: "operator",
   power_down: "admin",
+  drop_twins: "operator",
   drill: "admin",
   restart_daemon: "admin",
 });
@@ -89,7 +90,7 @@ export const settings = {
   "backup-to": {"scopes":["group","VM"],"default":"off","range":"the name of a destination, or off","help":"The destination of scheduled backups, which holdfast.toml defines on each host."},
   "backup-every": {"scopes":["group","VM"],"default":"24h","range":"a time from 10s to 24h, or whole days up to 30d, such as 7d","help":"The time between backups. Weeks begin on Sunday."},
   "backup-at": {"scopes":["group","VM"],"default":"02:00","range":"a time of day such as 07:00","help":"When a day's first backup is made, in the pool's time-zone."},
-  "backup-keep": {"scopes":["group","VM"],"default":"7","range":"a number from 1 to 1000","help":"How many backups are kept. One that is made out of turn does not push out an older one."},
+  "backup-keep": {"scopes":["group","VM"],"default":"7","range":"a number from 1 to 1000","help":"How many backups are kept. An extra one, as after a change of backup-to, does not make a regular one expire sooner."},
   "shutdown-timeout": {"scopes":["group","VM"],"default":"1m","range":"a time from 1s to 15m","help":"How long the guest may take to shut down before it is destroyed, when it is stopped or cannot migrate live."},
   "site": {"scopes":["host"],"default":"","range":"a name of up to 63 letters, digits, dots, hyphens and underscores, or none","help":"The name of its site. The witness has this setting too, and no other."},
   "memory": {"scopes":["host"],"default":"auto","range":"a size with its unit, such as 60GiB, or auto","help":"How much memory the pool's VMs may take there, in place of what is measured. G, GB and GiB all mean 1024 MiB."},
