@@ -22,11 +22,12 @@ import (
 type storedState struct {
 	members   pool.Members
 	documents []model.Document
+	applied   uint64
 	retired   bool // a component is out of service
 }
 
 func storedStateOf(state *pool.State) storedState {
-	s := storedState{members: state.Members(), documents: slices.Clone(state.Documents())}
+	s := storedState{applied: state.Applied(), members: state.Members(), documents: slices.Clone(state.Documents())}
 	for _, part := range state.Parts() {
 		s.retired = s.retired || part.Retired
 	}
@@ -48,7 +49,7 @@ func (w *world) effectOf(op *operation) func() bool {
 	switch op.Command {
 	case "backup": // see checkBackupRecord and backupWatch
 		return nil
-	case "discard_copy", "declare_dead": // see accountDiscard and accountOverride
+	case "discard_copy": // see accountDiscard
 		return nil
 	}
 	for _, kind := range []func(*operation) func() bool{w.effectOnGuest, w.effectOnCopies, w.effectOnMembers, w.effectOnSettings} {
@@ -88,7 +89,11 @@ func (w *world) effectOnGuest(op *operation) func() bool {
 	booted := func() bool { return current().alive() && current() != first }
 	switch op.Command {
 	case "start", "keep_copy", "force_start":
-		return func() bool { return booted() || !before.Off && current().alive() }
+		return func() bool {
+			// A host that was cut off may hear of a stop only together with the next start, and then keeps its guest.
+			keptRunning := current().alive() && !w.configs[op.Vm].Off && (!before.Off || current().asked.IsZero())
+			return booted() || keptRunning
+		}
 	case "create_vm", "import_vm", "restore":
 		return func() bool { return booted() || op.overlapped && w.configs[op.Vm].Off }
 	case "reboot", "fail_over", "fail_back":
@@ -206,6 +211,9 @@ func (w *world) effectOnMembers(op *operation) func() bool {
 		return func() bool { return m.process != nil && m.process.version == w.version() }
 	case "drill":
 		return func() bool { return m.boots > boots && m.serving() }
+	case "declare_dead": // the pool decides again
+		applied := w.stored.applied
+		return func() bool { return w.stored.applied != applied }
 	case "clear":
 		return func() bool { return !w.stored.retired }
 	case "power_down":
@@ -241,10 +249,12 @@ func (w *world) effectOnSettings(op *operation) func() bool {
 		for _, disk := range r.Configure.AddDisks {
 			texts = append(texts, disk.Name)
 		}
-	case *v1.DoRequest_Apply: // see policyFile
+	case *v1.DoRequest_Apply: // see policyFile; it warns that a VM which is off keeps its level
+		before := w.configs
 		return func() bool {
 			for name, c := range w.configs {
-				if strings.Contains(r.Apply.File, `"`+name+`"`) && !strings.Contains(r.Apply.File, `"`+c.Level.String()+`"`) {
+				affected := !before[name].Off && strings.Contains(r.Apply.File, `"`+name+`"`)
+				if affected && !strings.Contains(r.Apply.File, `"`+c.Level.String()+`"`) {
 					return false
 				}
 			}

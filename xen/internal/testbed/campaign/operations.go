@@ -126,7 +126,8 @@ func (w *world) undisturbed(op *operation) bool {
 
 func (w *world) checkOutcome(op *operation) {
 	w.say("operation %s on %q ends as %v %s", op.Command, op.Vm+op.Member, op.State, op.Code)
-	if op.overrides != w.overrides { // there may be two logs, each with its own guests
+	overrode := op.Command == "declare_dead" && op.State == v1.Operation_SUCCEEDED
+	if op.overrides != w.overrides && !overrode { // there may be two logs, each with its own guests
 		return
 	}
 	switch state := op.State; {
