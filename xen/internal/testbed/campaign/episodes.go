@@ -11,7 +11,7 @@ import (
 var episodes = []func(*author){
 	outage, outage, stopAndStart, stopAndStart, migrate, migrate, changeLevel, maintain, moveCopy, grow, changeDisks, editFromDom0, editFromDom0,
 	backUpAndRestore, forget, newVM, importVM, reinstall, reinstall, replaceMember, forceStart, overrideQuorum, recoveryCopy, loseSite, loseSite,
-	createVM, deleteVM, reboot, policies, settings, drill, upgrade, powerDown,
+	createVM, deleteVM, reboot, policies, settings, settings, drill, upgrade, powerDown,
 	scheduleBackups, qualify, backUpAndRestore,
 	foreignFiles, foreignFiles, loseRename, renameDevices, renameDevices, renameDevices, returnToReusedVolume, restoreHost, corruptBlock,
 	twoOperators, twoOperators, addTwice, wrongDisk, wrongCommand, busyProbe, busyProbe,
