@@ -2,6 +2,7 @@
 
 /** The warnings that describe a lasting condition, and the events that end it. With anySubject, an event about anything ends it. */
 export const conditions = {
+  asleep: { clearedBy: ["asleep-cleared", "forgotten"], anySubject: false },
   "backup-not-stored": { clearedBy: ["backup-stored", "forgotten"], anySubject: false },
   "backup-overdue": { clearedBy: ["backup-stored", "forgotten"], anySubject: false },
   "boot-failed": { clearedBy: ["boot-failed-cleared", "forgotten"], anySubject: false },
