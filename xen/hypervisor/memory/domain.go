@@ -302,6 +302,9 @@ func (s source) Read(frames []state.Frame, pages *state.Pages) error {
 const hesitation = time.Second
 
 func (s source) Stop(ctx context.Context) error {
+	if s.d.host.fail(Breaking) != nil {
+		return hypervisor.ErrBroken
+	}
 	if s.d.host.fail(Balking) != nil {
 		select {
 		case <-time.After(hesitation / 4):

@@ -19,6 +19,7 @@ const (
 	Standing   Operation = "stand"   // a guest, which is asked for a checkpoint and stands still a moment too late
 	Hesitating Operation = "pause"   // a guest, which sees that it is asked for a checkpoint, and takes a while to stand still
 	Balking    Operation = "balk"    // a guest, which does not stand still however long one waits
+	Breaking   Operation = "break"   // a guest, whose device model is found dead when it is asked for a checkpoint
 	Ending     Operation = "end"     // a guest, which does not heed that it is to power itself off
 	Plugging   Operation = "plug"    // a guest's cards, one of which holds its output already
 	Telling    Operation = "tell"    // of what is remembered, which takes a while

@@ -264,6 +264,7 @@ var (
 	ProblemBackupFailing = problem("backup-failing", Warning, "the backup of %s fails", "the backups of %s fail", "a backup is stored, or the schedule is turned off")
 	ProblemBackupOverdue = problem("backup-overdue", Warning, "the backup of %s is overdue", "the backups of %s are overdue", "a backup is stored, or the schedule is turned off")
 	ProblemPoweredDown   = problem("powered-down", Warning, "%s is still powered down", "%s are still powered down", "the hosts have booted, or the power-down is cancelled")
+	ProblemStartOrder    = problem("start-order", Warning, "%s still waits in the start order", "%s still wait in the start order", "the VM's turn has come, or it is switched off")
 	ProblemMaintenance   = problem("maintenance", Warning, "%s is still in maintenance", "%s are still in maintenance", "an operator has run `holdfast resume`")
 	ProblemResync        = problem("resync", Warning, "the resync of %s has not finished", "the resyncs of %s have not finished", "both copies are in sync")
 )

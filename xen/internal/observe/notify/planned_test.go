@@ -13,6 +13,7 @@ import (
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/hypervisor/memory"
 )
 
 // warningsSince returns the codes of a member's warnings and critical events.
@@ -62,6 +63,18 @@ func TestEveryCrashIsReported(t *testing.T) {
 			require.NoError(t, p.A.Host.Guest("db").Destroy(t.Context()))
 			p.after(20, "w: [plant] WARNING: db has crashed on a")
 		}
+	})
+}
+
+func TestCrashThatACheckpointFindsIsReported(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		p := startPool(t)
+		protect(p.A, "db", "ft")
+		began := time.Now()
+		p.A.Host.Fail(memory.Breaking, 1)
+		time.Sleep(30 * time.Second)
+		require.Contains(t, warningsSince(t, p.A, began), "crashed")
+		require.NotEmpty(t, p.chat.take(&p.chat.posts))
 	})
 }
 
@@ -139,5 +152,24 @@ func TestHostThatReturnsAloneReportsIt(t *testing.T) {
 		p.A.PowerOn()
 		p.after(60, "a: [plant] WARNING: witness w is unreachable")
 		p.after(270, "a: [plant] CRITICAL, update: a has no quorum, host b is unreachable")
+	})
+}
+
+func TestStartDelayIsQuietUntilItIsOverdue(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		p := startPool(t, "alert.quiet=90s")
+		protect(p.B, "dns", "ha")
+		p.powerDown()
+		p.A.Boot, p.B.Boot = "next", "next"
+		p.A.PowerOn()
+		p.A.Await(func(s *v1.StatusResponse) bool { return s.PowerDown.GetPhase() == v1.PowerDownState_AWAITING_HOSTS })
+		for vm, order := range map[string]string{"dns": "1", "db": "2"} {
+			policy := map[string]string{"start-order": order, "start-delay": "2m"}
+			done(t, p.A, &v1.DoRequest{Order: &v1.DoRequest_Set{Set: &v1.Set{Name: vm, Policy: policy}}})
+		}
+		p.B.PowerOn()
+		p.after(80, "w: [plant] notice: The power-down is over, and the VMs that ran before it are switched on")
+		p.after(35, "w: [plant] WARNING: db still waits in the start order")
+		p.after(35, "w: [plant] RESOLVED: db still waits in the start order")
 	})
 }

@@ -185,7 +185,7 @@ func (r *Reporter) Progress() (progress []cluster.Progress) {
 				Name: v.Name, Revision: v.Revision, State: int32(v.State),
 				Note: v.Note, CopiedPercent: v.CopiedPercent, ReadyInSeconds: v.ReadyInSeconds, Cost: costToWire(v.Cost),
 				Checkpoints: checkpointsToWire(v.Checkpoints), RecoveryBehind: w.recoveryBehind(&w.facts.VMs[i].Config),
-				Migration: migrationToWire(v.Migration),
+				Migration: migrationToWire(v.Migration), AwaitsTurn: w.awaitsTurn(v, &w.facts.VMs[i].Config),
 			})
 		}
 	}

@@ -137,6 +137,8 @@ type Progress struct {
 
 	// RecoveryBehind says that it is off, and that its recovery copy is not known to have its last writes.
 	RecoveryBehind bool `json:"recoveryBehind,omitempty"`
+	// AwaitsTurn says that it waits for VMs that are earlier in the start order.
+	AwaitsTurn bool `json:"awaitsTurn,omitempty"`
 }
 
 // Load is how many processors were busy on a host, on average over some seconds: in all, and for each domain by its name.

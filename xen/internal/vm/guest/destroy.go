@@ -73,8 +73,13 @@ func (i *instance) recordLeaving() {
 // current reports whether it is the VM's instance, and nobody has begun to destroy it.
 func (i *instance) current() bool { return i.vm.instance == i && i.phase != ending }
 
-// Died destroys a guest that cannot go on, and tells the engine.
-func (i *instance) Died() { i.ended(0) }
+// Died destroys a guest that cannot go on, and tells the engine and the operators.
+func (i *instance) Died() {
+	if i.current() {
+		i.vm.env.Say(events.Crashed)
+		i.ended(0)
+	}
+}
 
 func (i *instance) ended(how model.Flags) {
 	if v := i.vm; i.current() {
@@ -117,7 +122,6 @@ func (v *VM) checkDomain() {
 			case state == hypervisor.Rebooted:
 				i.ended(model.FlagOn)
 			default:
-				v.env.Say(events.Crashed)
 				i.Died()
 			}
 		})

@@ -8,7 +8,7 @@ import "holdfast/engine/model"
 func (v *VM) Crash() bool {
 	i := v.running()
 	if i != nil {
-		i.Died()
+		i.ended(0) // without an alert
 	}
 	return i != nil
 }

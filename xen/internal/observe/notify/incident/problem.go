@@ -22,6 +22,12 @@ func (p Problem) key() string { return string(p.Kind) + "/" + p.Name }
 
 func (p Problem) critical() bool { return p.Kind.Weight() == events.Critical }
 
+// delaysAllClear reports whether a problem needs nobody, but keeps an incident open: the all-clear promises that the VMs run with two
+// copies.
+func (p Problem) delaysAllClear() bool {
+	return p.Kind == events.ProblemResync || p.Kind == events.ProblemPoweredDown || p.Kind == events.ProblemStartOrder
+}
+
 // known reports whether this release can word a problem. A later one may report others.
 func (p Problem) known() bool { return p.Kind.Weight() != 0 }
 
@@ -104,6 +110,8 @@ func vmProblems(o status.Observation, v *v1.VM) (problems []Problem) {
 		add(events.ProblemDown, v.OtherCopy)
 	case v.State == v1.VM_NOT_KNOWN && slices.Contains(o.Unreachable, v.RunsOn): // or else a member that hears its host reports on it
 		add(events.ProblemDown, v.RunsOn)
+	case v.State == v1.VM_STARTING && o.AwaitsTurn[v.Name]: // an earlier VM that does not boot is reported itself
+		add(events.ProblemStartOrder)
 	case v.State == v1.VM_STARTING:
 		add(events.ProblemStarting)
 	case v.State == v1.VM_UPGRADING || v.State == v1.VM_ONE_COPY && o.Resyncing[v.Name]:

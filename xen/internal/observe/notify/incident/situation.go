@@ -42,7 +42,7 @@ func (in *Input) has(kind settings.MuteKind, names ...string) bool {
 func (s *situation) judge(p Problem, sp *spell, inMaintenance bool) finding {
 	f := finding{Problem: p, told: p.key(), since: sp.since}
 	delay := s.Settings.Alert.After
-	if p.critical() && p.Kind != events.ProblemStarting { // a start may wait for its turn
+	if p.critical() && p.Kind != events.ProblemStarting { // a start takes longer than a failover
 		delay = s.atMost(criticalDelay)
 	}
 	switch {
@@ -59,7 +59,7 @@ func (s *situation) judge(p Problem, sp *spell, inMaintenance bool) finding {
 		expected := s.has(settings.Planned, p.Members...) && !failed && !slices.ContainsFunc(p.Members, s.knowsLost)
 		f.muted = expected || s.has(settings.ByOperator, append([]string{p.VM}, p.Members...)...)
 		// A resync needs nobody. If a failure has made it necessary, that failure is reported.
-		routine := p.Kind == events.ProblemResync || p.Kind == events.ProblemMaintenance || p.Kind == events.ProblemPoweredDown
+		routine := p.Kind == events.ProblemMaintenance || p.delaysAllClear()
 		f.planned = routine || inMaintenance && !failed && p.Kind != events.ProblemOutOfService
 		if f.planned {
 			delay = s.Settings.Alert.Quiet
@@ -109,11 +109,10 @@ func (s *situation) followsFromLoss(f finding) bool {
 }
 
 // troubled reports whether an incident has to stay open. A problem that is muted, or expected of maintenance, only counts if it was
-// reported. A resync does count: the all-clear promises two copies. So does a power-down, which hides other problems.
+// reported.
 func (s *situation) troubled() bool {
 	return s.settling || slices.ContainsFunc(s.findings, func(f finding) bool {
-		delaysAllClear := f.Kind == events.ProblemResync || f.Kind == events.ProblemPoweredDown
-		return s.wasTold(f.told) || !f.muted && (!f.planned || f.due || delaysAllClear)
+		return s.wasTold(f.told) || !f.muted && (!f.planned || f.due || f.delaysAllClear())
 	})
 }
 
