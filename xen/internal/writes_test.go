@@ -58,7 +58,7 @@ var writers = map[string]map[string]int{
 	"backups": {
 		"cmd/holdfast/operate/backup_file.go": 5,
 		"xen/internal/pool/backup/folder.go":  4,
-		"xen/internal/pool/backup/pipe.go":    2,
+		"xen/internal/pool/backup/pipe.go":    3,
 		"xen/internal/pool/backup/script.go":  1,
 	},
 	"sockets, interfaces of the kernel, and other programs": {

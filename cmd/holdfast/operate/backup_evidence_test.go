@@ -122,6 +122,23 @@ func testVMWithoutBackupsIsNamed(t *testing.T) {
 	awaitBackupToDos(g.W, "router", "BACKUP_IMPOSSIBLE")
 }
 
+func TestDestinationNamedLikeOff(t *testing.T) { daemontest.Virtual(t, testDestinationNamedLikeOff) }
+
+func testDestinationNamedLikeOff(t *testing.T) {
+	g := newDiskGuest(t, startWithDestinations(t, member.Destinations{"no": {Folder: t.TempDir()}}), "ha")
+	succeeds(t, g.W, "set", "db", "backup-to=no")
+	require.Equal(t, "no", awaitBackup(g.W, "a").To)
+
+	file := filepath.Join(t.TempDir(), "policies.toml")
+	require.NoError(t, os.WriteFile(file, []byte("[vm.db]\nbackup-to = 'no'"), 0o600))
+	require.Contains(t, succeeds(t, g.W, "apply", file, "--dry-run"), "Nothing to change")
+	succeeds(t, g.W, "set", "db", "backup-keep=9")
+	require.Equal(t, "no", find(g.W.Status(), "db").Backups.To)
+
+	require.Contains(t, succeeds(t, g.W, "set", "db", "backup-to=none"), "so it means off")
+	require.Empty(t, find(g.W.Status(), "db").Backups.To)
+}
+
 // Scripts need real time.
 func TestHangingBackupIsCancelled(t *testing.T) {
 	t.Parallel()
@@ -172,7 +189,9 @@ func TestPruneNeedsEvidenceAndReportsFailure(t *testing.T) {
 	}), "ha")
 	succeeds(t, g.W, "set", "db", "backup-to=packed")
 	awaitBackupToDos(g.W, "db", "BACKUP_FAILING")
-	require.Nil(t, find(g.W.Status(), "db").Backups.Last)
+	unproven := find(g.W.Status(), "db").Backups
+	require.Nil(t, unproven.Last)
+	require.NotNil(t, unproven.Next, "it waits for its regular time, because retries could fill the destination")
 
 	succeeds(t, g.W, "set", "db", "backup-to=tee")
 	awaitBackupToDos(g.W, "db", "BACKUP_NOT_PRUNED")

@@ -44,14 +44,6 @@ func (t Type) respelled(respell func(string) string) Type {
 	return t
 }
 
-// synonymOfOff returns off for the words that people use for it, and any other word unchanged.
-func synonymOfOff(s string) string {
-	if slices.Contains([]string{"off", "no", "none", "false"}, strings.ToLower(s)) {
-		return "off"
-	}
-	return s
-}
-
 // verbatim is a type whose values are stored as they are given.
 func verbatim(words string, valid func(string) bool) Type {
 	return Type{Range: words, parse: func(s string) (string, bool) { return s, valid(s) }}
@@ -167,7 +159,7 @@ var (
 		}
 		return "", s == "none"
 	}}
-	destination = verbatim("the name of a destination", func(s string) bool { return names.Check(s) == nil }).orOff().respelled(synonymOfOff)
+	destination = verbatim("the name of a destination", func(s string) bool { return names.Check(s) == nil }).orOff()
 	interval    = Type{Range: "a time from 10s to 24h, or whole days up to 30d, such as 7d", parse: func(s string) (string, bool) {
 		const day = 24 * time.Hour
 		d, _ := units.ParseDuration(s)

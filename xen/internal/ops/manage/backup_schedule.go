@@ -98,6 +98,29 @@ func (m *settingCommands) surveyDestinations(ctx context.Context, edit policyEdi
 	return survey
 }
 
+// resolvingOff makes an edit read a word such as none as off. It stays a name if a host has such a destination, or if a schedule
+// uses it already, since the hosts that have it may be down.
+func (m *settingCommands) resolvingOff(edit policyEdit, survey destinationSurvey) policyEdit {
+	isDestination := func(name string) bool {
+		for _, answer := range survey {
+			if slices.Contains(answer.names, name) {
+				return true
+			}
+		}
+		return m.cfg.Placement.Policies().UsesDestination(name)
+	}
+	return func(policies *policyfile.Policies) (*plan, error) {
+		p, err := edit(policies)
+		if err != nil {
+			return nil, err
+		}
+		for _, word := range policies.ResolveOff(isDestination) {
+			p.warning += fmt.Sprintf(" No destination named %q was found, so it means off.", word)
+		}
+		return p, nil
+	}
+}
+
 func (c scheduleChange) redirects() bool { return c.after.To != "" && c.after.To != c.before.To }
 
 // admitSchedules checks who may make a plan's changes to backup schedules, and warns of the hosts that could not follow them.

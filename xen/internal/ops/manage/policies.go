@@ -56,6 +56,7 @@ func (m *settingCommands) inspectPolicies(ctx context.Context, edit policyEdit) 
 		surveys[changes[i].id], err = m.admission.survey(ctx, changes[i].name, "")
 	}
 	via, destinations := api.CallerOf(ctx).Via, m.surveyDestinations(ctx, edit)
+	edit = m.resolvingOff(edit, destinations)
 	return func(r request) (*plan, error) { return m.planPolicies(r, via, edit, surveys, destinations) }, err
 }
 

@@ -41,6 +41,12 @@ type evidence struct {
 	doubt    error // why no older backup may be deleted for it; nil: there is no such reason
 }
 
+// unprovenError says why a backup does not count although its command has succeeded. The destination may well have a copy, so
+// retries could fill it.
+type unprovenError struct{ error }
+
+func (e unprovenError) Unwrap() error { return e.error }
+
 func destinationOf(d member.Destination) destination {
 	if d.Folder != "" {
 		return folder(d.Folder)

@@ -47,13 +47,48 @@ func storeIn(t *testing.T, directory string, p program, data []byte) (evidence, 
 	return u.commit(monday)
 }
 
-func TestOneProgramHasToReadTheBackup(t *testing.T) {
-	t.Parallel()
+func skipUnlessReadersAreReported(t *testing.T) {
 	group, err := unix.FanotifyInit(unix.FAN_CLOEXEC, 0)
 	if err != nil {
 		t.Skipf("only root can watch the readers: %v", err)
 	}
 	require.NoError(t, unix.Close(group))
+}
+
+func TestReaderThatTheKernelDoesNotReport(t *testing.T) {
+	t.Parallel()
+	skipUnlessReadersAreReported(t)
+	u, err := program{store: "cat >/dev/null"}.begin(t.Context(), nightly)
+	require.NoError(t, err)
+	defer u.close()
+	write := func() {
+		_, err := u.Write(make([]byte, 4<<20))
+		require.NoError(t, err)
+	}
+	write()
+	// From here on, the reads are as invisible as a splice on Linux 6.1.
+	require.NoError(t, unix.FanotifyMark(u.(*pipeUpload).events, unix.FAN_MARK_FLUSH, 0, unix.AT_FDCWD, ""))
+	write()
+	write()
+	_, err = u.commit(monday)
+	assert.ErrorIs(t, err, errSeveralReaders)
+}
+
+func TestScriptThatDividesItsInputRunsToItsEnd(t *testing.T) {
+	t.Parallel()
+	directory, data := t.TempDir(), randomArchive(t, 2<<20)
+	script := "while head -c 1M /dev/stdin >part; [ -s part ]; do cat part >>new; done; mv new db.tar"
+	if _, err := storeIn(t, directory, program{store: script}, data); err != nil { // only root sees the readers
+		assert.Equal(t, unprovenError{errSeveralReaders}, err)
+	}
+	stored, err := os.ReadFile(filepath.Join(directory, "db.tar"))
+	require.NoError(t, err)
+	assert.True(t, bytes.Equal(data, stored))
+}
+
+func TestOneProgramHasToReadTheBackup(t *testing.T) {
+	t.Parallel()
+	skipUnlessReadersAreReported(t)
 	for script, want := range map[string]error{
 		"cat >new":                                nil,
 		"cp /dev/stdin new":                       nil,
@@ -70,13 +105,11 @@ func TestOneProgramHasToReadTheBackup(t *testing.T) {
 		for _, size := range []int{4096, 2 << 20} { // one fits into the pipe
 			directory, data := t.TempDir(), randomArchive(t, size)
 			got, err := storeIn(t, directory, program{store: script + "\nmv new db.tar"}, data)
-			require.Equal(t, want, err, script)
+			require.ErrorIs(t, err, want, script)
 			assert.Zero(t, got, script)
 			if want == nil {
 				stored, _ := os.ReadFile(filepath.Join(directory, "db.tar"))
 				assert.True(t, bytes.Equal(data, stored), script)
-			} else if size > 4096 {
-				assert.NoFileExists(t, filepath.Join(directory, "db.tar"), script)
 			}
 		}
 	}
@@ -87,7 +120,7 @@ func TestCommandMustNotPrintTheBackup(t *testing.T) {
 	data := randomArchive(t, 2<<20)
 	for _, script := range []string{"gzip -1", "cat", "base64"} {
 		_, err := storeIn(t, t.TempDir(), program{store: script}, data)
-		assert.Equal(t, errDiscarded, err, script)
+		assert.ErrorIs(t, err, errDiscarded, script)
 	}
 	got, err := storeIn(t, t.TempDir(), program{store: "tee db.tar"}, data)
 	require.NoError(t, err)

@@ -64,7 +64,7 @@ func (s *Scheduler) attempt(j *job) {
 	case j.ctx.Err() != nil:
 		s.cancelled(j)
 	default:
-		s.failed(j, events.Reason(err), stored.byDestination)
+		s.failed(j, stored, err)
 	}
 	s.node.Post(func() { j.state.running, j.state.percent = nil, nil })
 	j.calls.Wait()
@@ -148,7 +148,7 @@ func (s *Scheduler) succeeded(j *job, stored result) {
 	var notPruned string
 	recorded := s.update(j, func(r *Record) {
 		r.Last = Stored{Time: stored.instant.UTC(), Bytes: stored.bytes, To: j.To, Host: j.host, Verified: stored.verified}
-		r.Failure, r.Cancelled = "", Cancelled{}
+		r.Failure, r.NoRetry = "", Attempt{}
 		if stored.verified {
 			r.Verified = time.Now().UTC()
 		}
@@ -199,25 +199,28 @@ func (s *Scheduler) cancelled(j *job) {
 	}
 	j.operation().Fail("The backup of " + j.vm + " was cancelled.")
 	if !rescheduled {
-		s.update(j, func(r *Record) { r.Cancelled = Cancelled{Time: time.Now().UTC(), To: j.To} })
+		s.update(j, func(r *Record) { r.NoRetry = Attempt{Time: time.Now().UTC(), To: j.To} })
 	}
 }
 
 // failed plans the next attempt. A backup that only a reboot or a move of its VM has interrupted is no reason for an alert, so that
 // kind of failure is recorded only if it repeats.
-func (s *Scheduler) failed(j *job, reason string, byDestination bool) {
+func (s *Scheduler) failed(j *job, attempt result, err error) {
+	_, unproven := errors.AsType[unprovenError](err)
 	s.cfg.Metrics.Backup(j.vm, false, time.Time{})
 	var failures int
 	if s.node.Do(func() {
-		j.state.retryAt = time.Now().Add(min(firstRetry<<min(j.state.failures, 10), lastRetry, j.Every))
+		if !unproven {
+			j.state.retryAt = time.Now().Add(min(firstRetry<<min(j.state.failures, 10), lastRetry, j.Every))
+		}
 		j.state.failures++
 		failures = j.state.failures
 	}) != nil {
 		return
 	}
-	reason = strings.TrimSuffix(reason, ".")
+	reason := strings.TrimSuffix(events.Reason(err), ".")
 	defer j.operation().Fail(fmt.Sprintf("The backup of %s was not stored in %s: %s.", j.vm, j.To, reason))
-	if !byDestination && failures == 1 {
+	if !attempt.byDestination && failures == 1 {
 		s.cfg.Events.Say(events.BackupInterrupted, j.vm, "", reason)
 		return
 	}
@@ -225,6 +228,9 @@ func (s *Scheduler) failed(j *job, reason string, byDestination bool) {
 	s.update(j, func(r *Record) {
 		if !r.Since.IsZero() && r.Last.Time.Equal(j.last) { // or it is off, or the VM's next host has made the backup
 			r.Failure = fmt.Sprintf("%s on %s: %s", j.To, j.host, reason)
+			if unproven {
+				r.NoRetry = Attempt{Time: attempt.instant.UTC(), To: j.To}
+			}
 		}
 	})
 }

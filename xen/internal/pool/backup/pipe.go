@@ -4,6 +4,7 @@ import (
 	"crypto/rand"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"os"
 
 	"golang.org/x/sys/unix"
@@ -15,6 +16,7 @@ type watchedPipe struct {
 	input, data *os.File // the script's end, and the daemon's
 	events      int      // a fanotify(7) group; negative: the kernel does not report the readers
 	readers     map[int32]bool
+	path        string // opens the FIFO, which has no name any more; empty for an anonymous pipe
 }
 
 // newWatchedPipe makes a FIFO on tmpfs, because older kernels cannot watch an anonymous pipe.
@@ -33,7 +35,8 @@ func newWatchedPipe() (*watchedPipe, error) {
 	if p.input, err = os.Open(path); err != nil {
 		return nil, errors.Join(err, p.data.Close())
 	}
-	// Without FAN_REPORT_FID, only regular files and directories have events. If either call fails, countReaders returns 0.
+	p.path = fmt.Sprintf("/proc/self/fd/%d", p.input.Fd())
+	// Without FAN_REPORT_FID, only regular files and directories have events. If either call fails, no reader is known.
 	if events, err := unix.FanotifyInit(unix.FAN_CLOEXEC|unix.FAN_NONBLOCK|unix.FAN_REPORT_FID, 0); err == nil {
 		p.events = events
 		_ = unix.FanotifyMark(events, unix.FAN_MARK_ADD, unix.FAN_ACCESS, unix.AT_FDCWD, path)
@@ -41,9 +44,9 @@ func newWatchedPipe() (*watchedPipe, error) {
 	return p, nil
 }
 
-// countReaders returns how many processes are known to have taken data. It does not wait. The kernel merges the events of one
-// process, so one read of them is enough to find a second reader.
-func (p *watchedPipe) countReaders() int {
+// collectReaders adds the processes that have taken data since its last call, and reports whether there were any. It does not wait.
+// The kernel merges the events of one process, so one read of them is enough to find a second reader.
+func (p *watchedPipe) collectReaders() bool {
 	var buffer [1024]byte
 	n, _ := unix.Read(p.events, buffer[:]) // it fails if there is no event
 	for offset := 0; offset < n; {
@@ -56,7 +59,15 @@ func (p *watchedPipe) countReaders() int {
 		}
 		offset += int(event.Event_len)
 	}
-	return len(p.readers)
+	return n > 0
+}
+
+// wakeOpeners lets a program continue that opens /dev/stdin after the daemon has closed its end. Unlike an anonymous pipe, a FIFO
+// makes it wait for the next writer.
+func (p *watchedPipe) wakeOpeners() {
+	if writer, err := os.OpenFile(p.path, os.O_WRONLY, 0); err == nil {
+		_ = writer.Close()
+	}
 }
 
 func (p *watchedPipe) isEmpty() bool {

@@ -101,6 +101,9 @@ func (p program) begin(ctx context.Context, s series) (upload, error) {
 }
 
 func (u *pipeUpload) Write(b []byte) (int, error) {
+	if len(b) > 0 {
+		u.collectReaders() // leaves only the reads since the last write to examine
+	}
 	n, err := u.data.Write(b)
 	if err != nil {
 		<-u.ended // nothing else fails a write
@@ -108,56 +111,59 @@ func (u *pipeUpload) Write(b []byte) (int, error) {
 	}
 	u.written += int64(n)
 	u.stall.Reset(stallTimeout)
-	return n, u.checkReaders()
-}
-
-func (u *pipeUpload) checkReaders() error {
-	if u.program.fetch == "" && u.countReaders() > 1 {
-		return errSeveralReaders
-	}
-	return nil
+	return n, nil
 }
 
 func (u *pipeUpload) commit(instant time.Time) (evidence, error) {
 	if err := u.finishInput(); err != nil {
 		return evidence{}, err
 	}
+	found, err := u.examine(instant)
+	if err != nil {
+		return evidence{}, unprovenError{err}
+	}
+	return found, nil
+}
+
+// examine looks for evidence that a script which has succeeded has stored the backup. No script is stopped for a lack of it, because
+// it may divide or print its input on purpose.
+func (u *pipeUpload) examine(instant time.Time) (evidence, error) {
 	if u.program.fetch != "" {
 		if err := u.readBack(instant); err != nil {
 			return evidence{}, fmt.Errorf("verify: %w", err)
 		}
 		return evidence{verified: true}, nil
 	}
+	// Linux 6.1 may not report splice(2), which pv uses. If the known reader has not taken the end, there was such a second one.
+	endWasSeen := u.collectReaders()
+	hiddenReader := len(u.readers) > 0 && !endWasSeen
 	discarded := u.printed.resemblesBackup(u.written)
 	switch {
+	case len(u.readers) > 1 || hiddenReader:
+		return evidence{}, errSeveralReaders
 	case discarded && !usesTee.MatchString(u.program.store):
 		return evidence{}, errDiscarded
 	case discarded:
 		return evidence{doubt: errDiscarded}, nil
-	case u.countReaders() == 0:
+	case len(u.readers) == 0:
 		return evidence{doubt: errUnwatched}, nil
 	}
-	return evidence{}, u.checkReaders()
+	return evidence{}, nil
 }
 
-// finishInput lets the script see the end of its input, and waits for it. The readers are checked first, because the script's later
-// lines may replace an older backup.
+// finishInput lets the script see the end of its input, and waits for it.
 func (u *pipeUpload) finishInput() error {
 	u.complete.Store(true)
-	for !u.isEmpty() {
+	_, _ = u.confirm.WriteString("\n") // these fail only if the script has ended, and its result says why
+	_ = u.data.Close()
+	for {
 		select {
 		case <-u.ended:
 			return u.err
-		case <-time.After(20 * time.Millisecond):
+		case <-time.After(100 * time.Millisecond):
+			u.wakeOpeners()
 		}
 	}
-	if err := u.checkReaders(); err != nil {
-		return err
-	}
-	_, _ = u.confirm.WriteString("\n") // these fail only if the script has ended, and its result says why
-	_ = u.data.Close()
-	<-u.ended
-	return u.err
 }
 
 // readBack runs the fetch script, and checks what that prints.

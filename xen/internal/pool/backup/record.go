@@ -23,14 +23,14 @@ type Record struct {
 	Verified time.Time `json:"verified,omitzero"`
 	// NotPruned says why the backups before Last were not deleted, in the form of Failure.
 	NotPruned string `json:"notPruned,omitempty"`
-	// Cancelled is the last attempt, if an operator has cancelled it. It is not repeated before the schedule's next time.
-	Cancelled Cancelled `json:"cancelled,omitzero"`
+	// NoRetry is the last attempt, if it was cancelled or lacks only evidence. It is not repeated before the schedule's next time.
+	NoRetry Attempt `json:"noRetry,omitzero"`
 	// Mounts are those of the folders that were used last, the oldest first.
 	Mounts []Mount `json:"mounts,omitempty"`
 }
 
-// Cancelled says when a backup to a destination was cancelled.
-type Cancelled struct {
+// Attempt says when a backup to a destination was attempted.
+type Attempt struct {
 	Time time.Time `json:"time"`
 	To   string    `json:"to"`
 }
@@ -65,8 +65,8 @@ const (
 // Next returns when the next backup is due. A time that is not after now means at once.
 func (r Record) Next(s policyfile.Schedule, now time.Time) time.Time {
 	to, last := r.Last.To, r.Last.Time
-	if r.Cancelled.To == s.To {
-		to, last = r.Cancelled.To, r.Cancelled.Time
+	if r.NoRetry.To == s.To {
+		to, last = r.NoRetry.To, r.NoRetry.Time
 	}
 	if to != s.To || last.Sub(now) > maxSkew {
 		return now

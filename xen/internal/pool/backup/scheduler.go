@@ -171,7 +171,7 @@ func (s *Scheduler) check() (orders []model.Order) {
 func (r Record) switched(on bool, now time.Time) Record {
 	const idLength = 10 // 50 bits
 	r.ID, r.Since, r.Failure = cmp.Or(r.ID, strings.ToLower(rand.Text()[:idLength])), time.Time{}, ""
-	r.NotPruned, r.Cancelled = "", Cancelled{}
+	r.NotPruned, r.NoRetry = "", Attempt{}
 	if on {
 		r.Since = now.UTC()
 	}

@@ -2,9 +2,11 @@ package policyfile
 
 import (
 	"cmp"
+	"maps"
 	"math"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"holdfast/xen/internal/base/setting"
@@ -42,6 +44,29 @@ func (p *Policies) HasBackupChoice(vm string) bool { return p.setsForVM(vm, keyB
 // HasHalfSchedule reports whether the policies say when to back up a VM or what to keep, but neither where to nor that it is off.
 func (p *Policies) HasHalfSchedule(vm string) bool {
 	return p.setsForVM(vm, keyBackupEvery, keyBackupAt, keyBackupKeep) && !p.HasBackupChoice(vm)
+}
+
+// UsesDestination reports whether a VM or group has a name as its backup-to.
+func (p *Policies) UsesDestination(name string) bool {
+	return slices.ContainsFunc(p.ofVMsAndGroups(), func(s Settings) bool { return s[keyBackupTo] == name })
+}
+
+// ResolveOff replaces the words that people use for backup-to=off, unless they name a destination. It returns them, sorted.
+func (p *Policies) ResolveOff(isDestination func(name string) bool) (replaced []string) {
+	for _, s := range p.ofVMsAndGroups() {
+		word := s[keyBackupTo]
+		isSynonym := word != "off" && slices.Contains([]string{"off", "no", "none", "false"}, strings.ToLower(word))
+		if isSynonym && !isDestination(word) {
+			s[keyBackupTo] = "off"
+			replaced = append(replaced, word)
+		}
+	}
+	slices.Sort(replaced)
+	return slices.Compact(replaced)
+}
+
+func (p *Policies) ofVMsAndGroups() []Settings {
+	return slices.AppendSeq(slices.Collect(maps.Values(p.VMs)), maps.Values(p.Groups))
 }
 
 // setsForVM reports whether a VM or its group has a value for one of some keys.
