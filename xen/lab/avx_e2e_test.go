@@ -19,7 +19,7 @@ func TestParallelVCPUsWithAVX(t *testing.T) {
 	c.awaitMethod()
 	c.start(c.seed)
 	require.Contains(t, c.ask("hold").Registers, "AVX")
-	for n := range envInt(t, "HOLDFAST_ROUNDS", 5) {
+	for n := range envInt(t, "HOLDFAST_LAB_CUTS", 5) {
 		before := c.last.RegisterChecks
 		c.cut(n + 1)
 		r := c.ask("check")

@@ -25,7 +25,7 @@ func TestTransparentCheckpoints(t *testing.T) {
 	needLab(t)
 	method := cmp.Or(os.Getenv("HOLDFAST_LAB_METHOD"), transparent)
 	require.Contains(t, []string{transparent, cooperative}, method, "HOLDFAST_LAB_METHOD")
-	checkpoints, cuts := envInt(t, "HOLDFAST_LAB_CHECKPOINTS", 1000), envInt(t, "HOLDFAST_ROUNDS", 5)
+	checkpoints, cuts := envInt(t, "HOLDFAST_LAB_CHECKPOINTS", 1000), envInt(t, "HOLDFAST_LAB_CUTS", 5)
 	c := newPowerCuts(t, envInt(t, "HOLDFAST_LAB_DEBIAN", 12), method)
 	c.must(c.primary, "holdfast set db checkpoint-method="+method)
 	c.awaitMethod()
@@ -99,8 +99,8 @@ type powerCuts struct {
 }
 
 func newPowerCuts(t *testing.T, debian int, method string, flags ...string) *powerCuts {
-	seed := uint64(envInt(t, "HOLDFAST_SEED", int(rand.Int32())))
-	t.Logf("HOLDFAST_SEED=%d", seed)
+	seed := uint64(envInt(t, "HOLDFAST_LAB_SEED", int(rand.Int32())))
+	t.Logf("HOLDFAST_LAB_SEED=%d", seed)
 	l := newProbePool(t, debian, flags...).connect()
 	return &powerCuts{probeLoad: l, method: method, primary: l.protect(), seed: seed, random: rand.New(rand.NewPCG(seed, 0))}
 }
