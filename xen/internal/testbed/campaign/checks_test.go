@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/assert"
 
 	"holdfast/engine/model"
+	"holdfast/engine/pool"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/internal/core/todo"
 	"holdfast/xen/member"
@@ -35,10 +36,12 @@ func TestOnlyAFittingToDoExcusesAVM(t *testing.T) {
 		"one copy, another retired":    {state: v1.VM_ONE_COPY, todo: &v1.ToDo{Code: todo.OutOfService.Code, Member: "c"}, rule: RuleStuck},
 		"one copy, no witness":         {state: v1.VM_ONE_COPY, todo: &v1.ToDo{Code: todo.NoWitness.Code}, rule: RuleStuck},
 		"rolled back, only mentioned":  {state: v1.VM_ONE_COPY, rolledBack: true, todo: &v1.ToDo{Code: todo.Unbootable.Code, Vm: "db", Member: "b"}, rule: RuleStale},
+		"rolled back, its only device": {state: v1.VM_ONE_COPY, rolledBack: true, todo: &v1.ToDo{Code: todo.DeviceUnrecognized.Code, Vm: "db", Member: "b"}, rule: RuleStale},
 		"rolled back, named":           {state: v1.VM_ONE_COPY, rolledBack: true, todo: own},
 		"rolled back, without a word":  {state: v1.VM_REDUNDANT, redundant: true, rolledBack: true, todo: other, rule: RuleStale},
 	} {
 		w := &world{ledger: newLedger(), members: model.Nodes(2), machines: []*machine{{identity: &member.Identity{ID: 2, Name: "b"}}}}
+		w.configs = map[string]pool.Config{"db": {InSync: model.Nodes(2)}}
 		db := w.vm("db")
 		if !c.down {
 			db.answered = time.Now()

@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"time"
 
+	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/internal/core/todo"
 )
@@ -132,7 +133,13 @@ var aboutKeptWrites = []*todo.Kind{
 // machine that is no member.
 func (w *world) unreportedRollback(s *v1.StatusResponse, v *vm) []*write {
 	lacks := v.rolledBack()
-	reportsKeptCopy := func(item *v1.ToDo) bool { return item.Vm == v.name && todo.Is(item, aboutKeptWrites...) }
+	reportsKeptCopy := func(item *v1.ToDo) bool {
+		host := w.named(item.Member)
+		if todo.Is(item, todo.DeviceUnrecognized) && host != nil && w.configs[v.name].InSync == model.Nodes(host.number()) {
+			return false // it is about the only in-sync copy, and points to no other
+		}
+		return item.Vm == v.name && todo.Is(item, aboutKeptWrites...)
+	}
 	if len(lacks) == 0 || slices.ContainsFunc(s.ToDoItems, reportsKeptCopy) {
 		return nil
 	}
