@@ -2,6 +2,7 @@ package campaign
 
 import (
 	"cmp"
+	"encoding/json"
 	"maps"
 	"os"
 	"path/filepath"
@@ -46,10 +47,7 @@ func (s *storedState) has(vm model.VMID, texts ...string) bool {
 
 // effectOf returns the test for the effect of an operation that begins, or nil if other checks judge it.
 func (w *world) effectOf(op *operation) func() bool {
-	switch op.Command {
-	case "backup": // see checkBackupRecord and backupWatch
-		return nil
-	case "discard_copy": // see accountDiscard
+	if op.Command == "backup" { // see checkBackupRecord and backupWatch
 		return nil
 	}
 	for _, kind := range []func(*operation) func() bool{w.effectOnGuest, w.effectOnCopies, w.effectOnMembers, w.effectOnSettings} {
@@ -139,6 +137,11 @@ func (w *world) effectOnCopies(op *operation) func() bool {
 		return func() bool { return now().Recovery == model.NoNode }
 	case "forget", "delete_vm": // accountRemoval checks the files
 		return func() bool { return now().Gen == 0 || now().VM != before.VM }
+	case "discard_copy": // once the host has let go of its copy, converge demands the resync
+		host := w.named(r.GetDiscardCopy().On)
+		return func() bool {
+			return host != nil && host.serving() && !slices.Contains(host.process.diverged, before.VM)
+		}
 	case "claim":
 		return func() bool { return strings.Contains(claims(), r.GetClaim().Device) }
 	case "unclaim":
@@ -149,8 +152,12 @@ func (w *world) effectOnCopies(op *operation) func() bool {
 }
 
 func (s *storedState) definition(vm model.VMID) string {
+	return s.document(model.DocumentKey{VM: vm, Number: node.DocumentDefinition})
+}
+
+func (s *storedState) document(key model.DocumentKey) string {
 	for _, d := range s.documents {
-		if d.DocumentKey == (model.DocumentKey{VM: vm, Number: node.DocumentDefinition}) {
+		if d.DocumentKey == key {
 			return d.Data
 		}
 	}
@@ -200,7 +207,12 @@ func (w *world) effectOnMembers(op *operation) func() bool {
 			return !slices.ContainsFunc(slices.Collect(maps.Values(op.owner.guests)), isTwin)
 		}
 	case "resume":
+		returning := w.mustMoveBack(op, id)
+		isAway := func(vm string) bool { return !w.guestOn(id, vm).alive() }
 		return func() bool {
+			if slices.ContainsFunc(returning, isAway) && w.undisturbed(op) {
+				return false
+			}
 			return !w.stored.members.Leaving.Has(id) && (members.Leaving.Has(id) || !w.stored.members.Maintenance.Has(id))
 		}
 	case "leave":
@@ -217,9 +229,68 @@ func (w *world) effectOnMembers(op *operation) func() bool {
 	case "clear":
 		return func() bool { return !w.stored.retired }
 	case "power_down":
-		return func() bool { return op.request.GetPowerDown().Cancel || w.allOff() }
+		if op.request.GetPowerDown().Cancel {
+			return w.effectOfCancelledPowerDown()
+		}
+		return w.allOff
 	}
 	return nil
+}
+
+// mustMoveBack returns the VMs that a resume has to bring back: those that the host ran before its maintenance, and that can move live.
+func (w *world) mustMoveBack(resume *operation, host model.NodeID) (vms []string) {
+	var maintain *operation
+	for _, op := range w.operations {
+		if op.Command == "maintain" && op.Member == resume.Member {
+			maintain = op
+		}
+	}
+	if !resume.request.MoveBack || maintain == nil {
+		return nil
+	}
+	if maintain.State != v1.Operation_SUCCEEDED || maintain.faults != w.result.Faults || !maintain.healthy || maintain.overlapped {
+		return nil // the pool may have recorded other VMs, or none
+	}
+	for name, before := range maintain.configs {
+		now := w.configs[name]
+		evacuated := before.Primary == host && !before.Off
+		hasCopy := now.Homes.Has(host) && now.Level != model.LevelNone && !now.Shared
+		canMove := !now.Off && now.InSync.Has(now.Primary)
+		if evacuated && hasCopy && canMove {
+			vms = append(vms, name)
+		}
+	}
+	return vms
+}
+
+// effectOfCancelledPowerDown demands that the log has no power-down any more, and that the VMs which it stopped are switched on.
+func (w *world) effectOfCancelledPowerDown() func() bool {
+	var stopped []model.VMID
+	return func() bool {
+		var record struct {
+			Phase string       `json:"phase"`
+			VMs   []model.VMID `json:"vms"`
+		}
+		text := cmp.Or(w.stored.document(model.DocumentKey{Number: node.DocumentPowerDown}), "{}")
+		if json.Unmarshal([]byte(text), &record) != nil || record.Phase != "" {
+			stopped = record.VMs // a stop takes its VM off this list
+			return false
+		}
+		for name, c := range w.configs {
+			if c.Off && slices.Contains(stopped, c.VM) && !w.mayBeKeptOff(name) {
+				return false
+			}
+		}
+		return true
+	}
+}
+
+// mayBeKeptOff reports whether a VM has an operation that keeps it off, and that is running or was interrupted.
+func (w *world) mayBeKeptOff(vm string) bool {
+	return slices.ContainsFunc(w.operations, func(op *operation) bool {
+		keepsOff := slices.Contains([]string{"stop", "restore", "keep_copy"}, op.Command)
+		return op.Vm == vm && keepsOff && op.State != v1.Operation_SUCCEEDED
+	})
 }
 
 // allOff reports whether no guest runs that a daemon could have shut down.

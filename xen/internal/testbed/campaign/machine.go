@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -74,6 +75,7 @@ type process struct {
 	mount          *storage.Mount
 	listening      map[string]string // the address on world.sockets, by path
 	daemon         *daemon.Daemon    // nil until it takes orders
+	diverged       []model.VMID      // the VMs of which its engine keeps a diverged copy
 }
 
 // links are those that hosts have. A third one would only cost time.
@@ -208,7 +210,7 @@ func (m *machine) config(p *process) (daemon.Config, error) {
 	}
 	cfg.Installed = w.installed
 	cfg.Restart = func() { w.locked(func() { m.restart(p) }) }
-	cfg.Hooks.Step = w.observer(m.identity.ID)
+	cfg.Hooks.Step = w.observer(m.identity.ID, p)
 	cfg.Hooks.Operation, p.version = m.operationObserver(p), cfg.Version
 	cfg.Started = func(d *daemon.Daemon) { m.serve(p, d) }
 	if !m.witness {
@@ -233,10 +235,27 @@ func (w *world) installed(context.Context) (version string, _ error) {
 	return version, nil
 }
 
-// observer returns a hook that notes what a member has applied while it leads the log.
-func (w *world) observer(self model.NodeID) func(*engine.Node) {
+// noteDiverged is the only writer of p.diverged, and takes the mutex only for a change.
+func (w *world) noteDiverged(self model.NodeID, p *process, n *engine.Node) {
+	var diverged []model.VMID
+	for _, c := range n.Pool().VMs() {
+		if n.Diverged(c.VM).Has(self) {
+			diverged = append(diverged, c.VM)
+		}
+	}
+	if !slices.Equal(diverged, p.diverged) {
+		w.locked(func() {
+			p.diverged = diverged
+			w.noteEffects()
+		})
+	}
+}
+
+// observer returns a hook that notes a member's diverged copies, and what it has applied while it leads the log.
+func (w *world) observer(self model.NodeID, p *process) func(*engine.Node) {
 	var noted uint64
 	return func(n *engine.Node) {
+		w.noteDiverged(self, p, n)
 		state := n.Pool()
 		if n.Leader() != self {
 			noted = 0

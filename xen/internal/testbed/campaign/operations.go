@@ -10,6 +10,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"holdfast/engine/pool"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/api/holdfast/v1/holdfastv1connect"
@@ -32,6 +33,7 @@ type operation struct {
 	faults    int
 	overrides int // those that all members knew of
 	healthy   bool
+	configs   map[string]pool.Config
 	data      *dataset
 	owed      writes
 
@@ -89,6 +91,7 @@ func (w *world) beginOperation(op *operation) {
 		}
 	}
 	op.faults, op.overrides, op.healthy = w.result.Faults, w.settledOverrides, w.healthy()
+	op.configs = w.configs
 	if v := w.vms[op.Vm]; v != nil {
 		op.data, op.owed = v.current, w.owed(v.current)
 	}
@@ -126,8 +129,8 @@ func (w *world) undisturbed(op *operation) bool {
 
 func (w *world) checkOutcome(op *operation) {
 	w.say("operation %s on %q ends as %v %s", op.Command, op.Vm+op.Member, op.State, op.Code)
-	overrode := op.Command == "declare_dead" && op.State == v1.Operation_SUCCEEDED
-	if op.overrides != w.overrides && !overrode { // there may be two logs, each with its own guests
+	holdsInEitherLog := (op.Command == "declare_dead" || op.Command == "discard_copy") && op.State == v1.Operation_SUCCEEDED
+	if op.overrides != w.overrides && !holdsInEitherLog { // there may be two logs, each with its own guests
 		return
 	}
 	switch state := op.State; {
