@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/engine/model"
+	"holdfast/xen/disk/device"
 	"holdfast/xen/disk/marks"
 	"holdfast/xen/disk/sums"
 )
@@ -123,7 +124,7 @@ func (p Place) blank(old []int64, guard func(step func() error) error) error {
 		}
 		path := p.path(&d)
 		if p.Extensible != nil && p.Extensible(path) {
-			if err := guard(func() error { return p.devices().Extend(path, d.Size) }); err != nil {
+			if err := guard(func() error { return p.extendOwn(path, old[i], d.Size) }); err != nil {
 				return err
 			}
 		}
@@ -136,6 +137,18 @@ func (p Place) blank(old []int64, guard func(step func() error) error) error {
 		}
 	}
 	return nil
+}
+
+// extendOwn enlarges a guest's own file. It refuses one that was truncated, because zeros would then pass for the lost data.
+func (p Place) extendOwn(path string, from, to int64) error {
+	size, err := device.SizeOf(path)
+	if err != nil {
+		return err
+	}
+	if size < from {
+		return fmt.Errorf("%s: %w: it has %d bytes of %d", path, device.ErrSize, size, from)
+	}
+	return p.devices().Extend(path, to)
 }
 
 // markAdded adds the extents to a set in which devices have become larger than the old sizes of their disks.
