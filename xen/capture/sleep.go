@@ -18,8 +18,9 @@ import (
 const (
 	paramSleepState = 14 // HVM_PARAM_ACPI_S_STATE in hvm/params.h
 
-	wakeTimeout = 10 * time.Second
-	wakePoll    = 10 * time.Millisecond
+	wakeTimeout  = 10 * time.Second
+	wakePoll     = 10 * time.Millisecond
+	stopAttempts = 3
 )
 
 // Sleeps reports whether an HVM guest has suspended to RAM.
@@ -28,24 +29,9 @@ func Sleeps(x *hypercall.Xen, d hypercall.Domain) (bool, error) {
 	return state != 0, err
 }
 
-// Wake wakes an HVM guest if it sleeps, and returns when Xen runs it again.
+// Wake wakes an HVM guest if it sleeps, and returns when Xen runs it again. It fails only for a guest that is known to sleep on.
 func Wake(ctx context.Context, x *hypercall.Xen, d hypercall.Domain) error {
-	sleeps, err := Sleeps(x, d)
-	if err != nil || !sleeps {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(ctx, wakeTimeout)
-	defer cancel()
-	refusal := devicemodel.Wake(d) // harmless if something else has just woken the guest
-	for sleeps && err == nil {
-		select {
-		case <-ctx.Done():
-			return errors.Join(fmt.Errorf("domain %d sleeps, and does not wake up", d), refusal)
-		case <-time.After(wakePoll):
-			sleeps, err = Sleeps(x, d)
-		}
-	}
-	return err
+	return newWaker(x, d).wake(ctx)
 }
 
 // stopAwake is stop, but never leaves the guest stopped in its sleep.
@@ -53,18 +39,59 @@ func (g *Guest) stopAwake(ctx context.Context) error {
 	if g.model == nil {
 		return g.stop(ctx)
 	}
-	if err := Wake(ctx, g.xen, g.domain); err != nil {
-		return err
+	return newWaker(g.xen, g.domain).stopAwake(ctx, g.stop, g.goOn)
+}
+
+// waker wakes one guest.
+type waker struct {
+	domain  hypercall.Domain
+	sleeps  func() (bool, error)
+	request func(hypercall.Domain) error
+}
+
+func newWaker(x *hypercall.Xen, d hypercall.Domain) waker {
+	return waker{domain: d, sleeps: func() (bool, error) { return Sleeps(x, d) }, request: devicemodel.Wake}
+}
+
+// asleep counts a guest as awake if Xen does not say, so that the question cannot fail a checkpoint or a shutdown. If the domain is
+// gone, their next step finds that out.
+func (w waker) asleep() bool {
+	sleeps, err := w.sleeps()
+	return err == nil && sleeps
+}
+
+func (w waker) wake(ctx context.Context) error {
+	if !w.asleep() {
+		return nil
 	}
-	if err := g.stop(ctx); err != nil {
-		return err
-	}
-	sleeps, err := Sleeps(g.xen, g.domain)
-	if sleeps {
-		err = fmt.Errorf("domain %d: %w: it has just gone to sleep", g.domain, hypervisor.ErrStands)
-	}
-	if err != nil {
-		return errors.Join(err, g.goOn())
+	ctx, cancel := context.WithTimeout(ctx, wakeTimeout)
+	defer cancel()
+	refusal := w.request(w.domain) // harmless if something else has just woken the guest
+	for w.asleep() {
+		select {
+		case <-ctx.Done():
+			return errors.Join(fmt.Errorf("domain %d sleeps, and does not wake up", w.domain), refusal)
+		case <-time.After(wakePoll):
+		}
 	}
 	return nil
+}
+
+// stopAwake wakes the guest and stops it. It starts over if the guest has gone to sleep in between.
+func (w waker) stopAwake(ctx context.Context, stop func(context.Context) error, goOn func() error) error {
+	for range stopAttempts {
+		if err := w.wake(ctx); err != nil {
+			return err
+		}
+		if err := stop(ctx); err != nil {
+			return err
+		}
+		if !w.asleep() {
+			return nil
+		}
+		if err := goOn(); err != nil {
+			return err
+		}
+	}
+	return fmt.Errorf("domain %d: %w: it keeps going to sleep", w.domain, hypervisor.ErrStands)
 }
