@@ -169,8 +169,8 @@ func TestRulesForTheMTU(t *testing.T) {
 func TestRulesForBackups(t *testing.T) {
 	testRules(t, []ruleCase{
 		{"no schedule", func(p plant) { p.status.Vms[0].Backups = nil }, "ADVICE backups", "holdfast set db backup-to=DESTINATION"},
-		{"overdue", func(p plant) { p.status.Vms[0].Backups.Overdue = true }, "WARNING backups db", "holdfast status db"},
-		{"failing", func(p plant) { p.status.Vms[0].Backups.Failure = "full" }, "WARNING backups db", "holdfast status db"},
+		{"overdue", func(p plant) { p.status.Vms[0].Backups.Overdue = true }, "ADVICE backups db", "holdfast status db"},
+		{"failing", func(p plant) { p.status.Vms[0].Backups.Failure = "full" }, "ADVICE backups db", "holdfast status db"},
 	})
 }
 
