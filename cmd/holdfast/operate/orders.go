@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"holdfast/cmd/holdfast/internal/terminal"
 	"holdfast/reports/textfile"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
@@ -56,10 +57,14 @@ func leaveCommand(t Terminal) *cobra.Command {
 		Use: "leave MEMBER", Short: "Remove a host or the witness from the pool",
 		Long: `Moves a host's copies to other hosts, and then removes it from the pool. A witness is removed immediately.
 VMs that run on the host move as with maintain. To cancel: holdfast resume HOST
-On a terminal, confirm by typing the member's name, or with --confirm MEMBER. Without one, the command does not ask.`,
+At a shell's prompt on Linux, confirm by typing the member's name, or with --confirm MEMBER. In a script, the command does not ask.`,
 		Args: names(1, "the name of one MEMBER"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			r := &v1.DoRequest{Order: &v1.DoRequest_Leave{Leave: &v1.AboutMember{Member: args[0]}}}
+			scriptOnTerminal := o.terminalInput() != nil && !terminal.Typed()
+			if scriptOnTerminal && confirm == "" {
+				return o.order(cmd.Context(), r)
+			}
 			return o.orderAfterAsking(cmd.Context(), r, args[0], confirm)
 		},
 	}

@@ -1,4 +1,4 @@
-// Package terminal keeps text from controlling the terminal that it is printed on.
+// Package terminal keeps text from controlling the terminal that it is printed on, and tells whether a command was typed there.
 //
 // What the commands print quotes backups, archives, configurations and guests. With a control character such text could erase or
 // reorder the lines that an operator reads before confirming. So all output is escaped, and the few places that move the cursor or
