@@ -17,6 +17,8 @@ type forwardedCommand struct {
 	operation
 	order     model.Order
 	blockedBy obstacle // why it was last unable to proceed
+	// unanswered says that an attempt ended without an answer. It may still take effect, so running out of time is no refusal.
+	unanswered bool
 
 	target      model.NodeID // NoNode while the command waits
 	incarnation uint64       // of the target
@@ -45,7 +47,7 @@ func (n *Node) stepForwarded(c *forwardedCommand) (lifecycle.State, obstacle) {
 	case attemptEnded && n.tookEffect(c):
 		return lifecycle.Finished, none
 	case attemptEnded:
-		c.target = model.NoNode
+		c.target, c.unanswered = model.NoNode, true
 		return n.forwardWhenReady(c)
 	case n.now >= max(c.Deadline, c.progressAt).Add(answerGrace):
 		return lifecycle.Finished, unreported
@@ -75,8 +77,9 @@ func (n *Node) forwardWhenReady(c *forwardedCommand) (lifecycle.State, obstacle)
 		c.target, c.incarnation, c.number = to, p.incarnation, n.lastForwarded
 		n.sendOrder(c)
 		return lifecycle.InFlight, none
-	case c.blockedBy == none: // an attempt ended without an answer, and there is no time for another
-		return lifecycle.Finished, unreported
+	}
+	if c.unanswered || c.blockedBy == none {
+		return lifecycle.Waiting, unreported
 	}
 	return lifecycle.Waiting, c.blockedBy
 }

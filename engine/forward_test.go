@@ -23,6 +23,10 @@ func TestForwardedCommandEnds(t *testing.T) {
 		n.receiveAnswer(&model.Message{From: 2, ID: 1, Seq: model.Seq(n.incarnation), Flags: model.FlagOn})
 	}
 	restarts := func(n *Node) { n.peers[2].incarnation++ }
+	restartsAndFails := func(n *Node) {
+		restarts(n)
+		n.peers[2].suspected = true
+	}
 	isSilent := func(*Node) {}
 	for name, c := range map[string]struct {
 		after  time.Duration
@@ -36,6 +40,7 @@ func TestForwardedCommandEnds(t *testing.T) {
 		"silence until the deadline": {deadline, isSilent, outcomes{}},
 		"lasting silence":            {deadline + answerGrace, isSilent, outcomes{1: model.CodeOutcomeUnknown}},
 		"a long move":                {deadline + answerGrace, reportsProgress, outcomes{}},
+		"restart and silence":        {deadline, restartsAndFails, outcomes{1: model.CodeOutcomeUnknown}},
 		"restart in time":            {time.Second, restarts, outcomes{}},
 		"restart at the deadline":    {deadline, restarts, outcomes{1: model.CodeOutcomeUnknown}},
 	} {
