@@ -75,7 +75,7 @@ func (o *ordering) maintainUntilBoot(ctx context.Context, host string) error {
 		return err
 	}
 	if failure != nil && !status.Majority { // every further command would fail in the same way
-		return joinExits(failure, &Exit{exitNoAnswer, "without quorum, guests and twins stay on " + self})
+		return joinExits(failure, &Exit{exitNoAnswer, "without quorum, guests and twins stay on " + self}, o.awaitShutdowns(ctx, self))
 	}
 	if exit, is := errors.AsType[*Exit](failure); is && exit.Code == exitRefused && inState(status, self, v1.Member_MAINTENANCE) {
 		limited, cancel := o.limited(ctx)
@@ -150,11 +150,15 @@ func (o *ordering) shutDownGuests(ctx context.Context, host string, mayMove bool
 			failures[i] = o.complete(ctx, requests[i], answer)
 		}
 	}
-	err = o.reach(ctx, func(s *v1.StatusResponse) (bool, string) {
+	return joinExits(append(failures, o.awaitShutdowns(ctx, host))...)
+}
+
+// awaitShutdowns waits for the guests that are shutting down on a host.
+func (o *ordering) awaitShutdowns(ctx context.Context, host string) error {
+	return o.reach(ctx, func(s *v1.StatusResponse) (bool, string) {
 		text := stillEnding(s, host)
 		return text == "", text
 	})
-	return joinExits(append(failures, err)...)
 }
 
 func inState(s *v1.StatusResponse, member string, state v1.Member_State) bool {

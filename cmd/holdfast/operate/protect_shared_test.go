@@ -15,7 +15,7 @@ func TestProtectSharedWarnsFirst(t *testing.T) {
 	t.Parallel()
 	var confirmed []string
 	socket := (&scripted{
-		status: &v1.StatusResponse{Majority: true, Vms: []*v1.VM{{Name: "db", Level: "restart", State: v1.VM_REDUNDANT}}},
+		status: &v1.StatusResponse{Vms: []*v1.VM{{Name: "db", Level: "restart", State: v1.VM_REDUNDANT}}},
 		do: func(r *v1.DoRequest) (*v1.DoResponse, error) {
 			if r.DryRun {
 				return &v1.DoResponse{State: v1.DoResponse_POSSIBLE, Text: "a may reset itself."}, nil

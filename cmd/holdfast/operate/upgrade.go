@@ -241,8 +241,14 @@ func (u *upgrading) freshStatus(ctx context.Context) (*v1.StatusResponse, error)
 	if err != nil {
 		return nil, u.failed(ctx, err)
 	}
-	if answer.Code == "INVALID" && strings.HasPrefix(answer.Next, "sudo ") {
-		return nil, &Exit{exitRefused, answer.Text}
+	if answer.Code == "INVALID" { // either the caller lacks the role, or the pool has an obstacle, which check reports
+		session, err := u.access().WhoAmI(ctx, connect.NewRequest(&v1.WhoAmIRequest{}))
+		if err != nil {
+			return nil, u.failed(ctx, err)
+		}
+		if session.Msg.Role != api.Admin.Name() {
+			return nil, &Exit{exitRefused, answer.Text}
+		}
 	}
 	return u.status(ctx)
 }

@@ -45,8 +45,11 @@ func returnsWhenDecided(r *v1.DoRequest) bool {
 // exitCodeOf returns the exit code for the state of a command's operation, and whether the wait is over.
 func exitCodeOf(r *v1.DoRequest, op *v1.Operation) (code int, final bool) {
 	switch state, off := op.GetState(), op.GetCode() == "OFF"; {
-	case op == nil, r.UntilBoot && op.Code == "UNCONFIRMED": // a host that shuts down cannot wait for quorum
+	case op == nil:
 		return 0, true
+	case op.Code == "UNCONFIRMED":
+		// A confirmation may never come. Only maintain waits for it, because its success permits switching a host off.
+		return 0, r.GetMaintain() == nil || r.UntilBoot
 	case off && (r.GetCreateVm() != nil || r.GetAddRecovery() != nil):
 		return 0, true
 	case off: // nobody should wait for a VM that is off

@@ -6,6 +6,7 @@
 package goal
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -92,7 +93,7 @@ func withQuorum(goal Goal) Goal {
 	return func(s *v1.StatusResponse) *v1.Operation {
 		progress := goal(s)
 		if progress.State == v1.Operation_SUCCEEDED && !s.Majority {
-			return waiting(codeUnconfirmed, s.By+" has no quorum, so it cannot confirm the outcome yet.")
+			return waiting(cmp.Or(progress.Code, codeUnconfirmed), s.By+" has no quorum, so this is not confirmed: "+progress.Text)
 		}
 		return progress
 	}

@@ -105,15 +105,24 @@ func protectedAt(level string) vmGoal {
 // allProtected is the goal of a policy that has changed the levels of some VMs.
 func allProtected(vms []string, result string) Goal {
 	return func(s *v1.StatusResponse) *v1.Operation {
+		var unconfirmed []*v1.VM
 		for i, name := range vms {
 			v := named(s.Vms, name)
 			if v == nil || v.State == v1.VM_OFF || v.State == v1.VM_OUT_OF_SERVICE {
 				continue
 			}
-			if progress := protected(s, v); progress.State == v1.Operation_RUNNING {
+			progress := protected(s, v)
+			if progress.State != v1.Operation_RUNNING {
+				continue
+			}
+			if v.State == v1.VM_ONE_COPY || v.State == v1.VM_UPGRADING {
 				progress.Text = fmt.Sprintf("%d of %d: %s", i+1, len(vms), progress.Text)
 				return progress
 			}
+			unconfirmed = append(unconfirmed, v) // no copy is under way, and its host may stay down
+		}
+		if len(unconfirmed) > 0 {
+			return waiting(codeUnconfirmed, fmt.Sprintf("%s The protection of %s is not confirmed yet.", result, listed(unconfirmed)))
 		}
 		return succeeded(result)
 	}
