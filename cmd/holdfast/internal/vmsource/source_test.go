@@ -137,7 +137,7 @@ func consume(t *testing.T, archive []byte) {
 	c, err := xlcfg.Parse(s.Config(nil))
 	require.NoError(t, err)
 	for key := range c {
-		require.Contains(t, strings.Fields("name uuid type memory vcpus serial bios viridian rtc_timeoffset bootloader extra vif"), key)
+		require.Contains(t, strings.Fields("name uuid type memory vcpus serial bios viridian rtc_timeoffset bootloader extra vif acpi_s3 acpi_s4"), key)
 	}
 	var disks []io.WriterAt
 	for _, d := range s.Disks {
