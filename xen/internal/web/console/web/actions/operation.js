@@ -14,6 +14,8 @@ const phases = { POSSIBLE: "ready", DONE: "done", REFUSED: "refused" };
 /** @type {Partial<Record<API.Operation_State, import("./dialog.js").Phase>>} */
 const recordPhases = { RUNNING: "running", SUCCEEDED: "done", REFUSED: "refused", FAILED: "failed", CANCELLED: "cancelled" };
 
+const isBeingUpgraded = () => new Set(live.pool?.status.members.map(({ version }) => version).filter(Boolean)).size > 1;
+
 /**
  * Makes a dry run. If that is possible, the outcome can run the operation.
  * @param {Request} request
@@ -55,6 +57,10 @@ async function run(request) {
   for (;;) {
     const answer = await call("Pool/Do", { ...request, orderId });
     if (answer.operationId) return { ...outcomeOf(answer), phase: "running", text: "", follows: answer.operationId };
+    if (answer.state === "DONE" && isBeingUpgraded()) {
+      const text = `${answer.text} A host of an earlier release does not report when that is complete, so check the status.`;
+      return { ...outcomeOf(answer), phase: "unknown", text };
+    }
     if (answer.state !== "ACCEPTED" || answer.code !== "") return outcomeOf(answer);
   }
 }
