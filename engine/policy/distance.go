@@ -20,7 +20,7 @@ func (v *View) distant(vm model.VMID, node, primary model.NodeID) string {
 	for i := range v.VMs {
 		switch p := &v.VMs[i]; {
 		case p.Homes.Has(primary) && p.Elsewhere.Has(node) || p.Homes.Has(node) && p.Elsewhere.Has(primary):
-			return fmt.Sprintf("host %d counts as too far from host %d for mirroring, because one is the recovery host of the other", node, primary)
+			return fmt.Sprintf("host %d counts as too far from host %d for mirroring, because one of them keeps a recovery copy for the other", node, primary)
 		case p.VM == vm && p.FailedOver: // any other host may be one of the site that was lost
 			return fmt.Sprintf("host %d: not known to be on the site of host %d", node, primary)
 		}

@@ -81,5 +81,6 @@ func ServeMonitor(ctx context.Context, address string, handler http.Handler, log
 	status.Serve(ctx, address, handler, log)
 }
 
-// Tells reports whether members report a kind of notice to operators, by its name.
-func Tells(kind string) bool { return events.Tells(kind) }
+// Tells reports whether members report a kind of notice to operators, by its name. That includes hung, which never arises on
+// a daemon, so that a scenario can expect its absence.
+func Tells(kind string) bool { return events.Tells(kind) || kind == model.NoticeHung.String() }
