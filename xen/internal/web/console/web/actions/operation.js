@@ -14,7 +14,7 @@ const phases = { POSSIBLE: "ready", DONE: "done", REFUSED: "refused" };
 /** @type {Partial<Record<API.Operation_State, import("./dialog.js").Phase>>} */
 const recordPhases = { RUNNING: "running", SUCCEEDED: "done", REFUSED: "refused", FAILED: "failed", CANCELLED: "cancelled" };
 
-const isBeingUpgraded = () => new Set(live.pool?.status.members.map(({ version }) => version).filter(Boolean)).size > 1;
+const isBeingUpgraded = () => new Set(live.pool?.status.members?.map(({ version }) => version).filter(Boolean)).size > 1;
 
 /**
  * Makes a dry run. If that is possible, the outcome can run the operation.
