@@ -105,14 +105,6 @@ func typed(line string) func(request) string {
 	}
 }
 
-// refusalOf returns a planner's refusal as an obstacle. The planner must have nothing to hide from an operator.
-func refusalOf(planner planner) func(request) error {
-	return func(r request) error {
-		_, err := planner(r)
-		return err
-	}
-}
-
 // failing returns a planner for a command that its inspection has refused. The refusal waits for the planner's turn, because a
 // command that is sent again must get the answer of its first run.
 func failing(err error) planner { return func(request) (*plan, error) { return nil, err } }

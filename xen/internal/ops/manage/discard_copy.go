@@ -1,15 +1,44 @@
 package manage
 
 import (
+	"context"
 	"fmt"
+	"time"
 
 	"holdfast/engine/model"
+	"holdfast/engine/pool"
 	"holdfast/xen/api"
 )
 
+// inSyncTimeout is how long the hosts with an in-sync copy have to answer before another copy is discarded.
+const inSyncTimeout = 2 * time.Second
+
+// inspectDiscardCopy asks the hosts with an in-sync copy. That they are heard is not enough: a member that shares no VM with a host
+// notices its loss only late.
+func (m *lastResortCommands) inspectDiscardCopy(ctx context.Context, r request) (planner, error) {
+	var c pool.Config
+	var heard, silent model.NodeSet
+	if err := m.node.Do(func() { c, heard = m.node.Pool().VM(m.node.FindVM(r.GetDiscardCopy().GetVm())), m.heard() }); err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, inSyncTimeout)
+	defer cancel()
+	silent = (c.InSync & heard).Without(m.node.Self())
+	for host := range m.cfg.Inventory.AskHomes(ctx, &c, silent, false) {
+		silent = silent.Without(host)
+	}
+	return func(r request) (*plan, error) { return m.planDiscardCopy(r, silent) }, nil
+}
+
+// refuseDiscardCopy returns the refusal that an administrator would get too, if any.
+func (m *lastResortCommands) refuseDiscardCopy(r request) error {
+	_, err := m.planDiscardCopy(r, 0)
+	return err
+}
+
 // planDiscardCopy plans to give up the diverged copy that a host has kept after a split brain. Only that host knows for certain
-// that it has one.
-func (m *lastResortCommands) planDiscardCopy(r request) (*plan, error) {
+// that it has one. silent are the hosts that have not answered the inspection.
+func (m *lastResortCommands) planDiscardCopy(r request, silent model.NodeSet) (*plan, error) {
 	on := r.GetDiscardCopy().GetOn()
 	p, host, err := m.planForCopy(model.OrderDiscardCopy, "discard-copy", r.GetDiscardCopy().GetVm(), on)
 	if err != nil {
@@ -29,7 +58,7 @@ func (m *lastResortCommands) planDiscardCopy(r request) (*plan, error) {
 	p.action = fmt.Sprintf("discard the diverged copy of %s on %s", p.vm, on)
 	p.consequence = fmt.Sprintf("The copy of %s on %s will be %s. The writes that only it has are LOST, although they were acknowledged to clients.",
 		p.vm, on, fate)
-	if (m.usableInSync(&c) & m.heard()).Empty() {
+	if (m.usableInSync(&c) & m.heard() &^ silent).Empty() {
 		p.warning += " No host with a usable in-sync copy responds, so this may be the LAST COPY of " + p.vm + "."
 	}
 	p.result = fmt.Sprintf("The diverged copy of %s on %s is %s.", p.vm, on, fate)

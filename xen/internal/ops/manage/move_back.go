@@ -52,6 +52,12 @@ func (m *moveCommands) inspectResume(ctx context.Context, r request) (planner, e
 	if !r.MoveBack {
 		return m.planResume, nil
 	}
+	// The plan skips the resume if the host is not in maintenance, which a member that is behind must not conclude.
+	limited, cancel := context.WithTimeout(ctx, r.patience())
+	defer cancel()
+	if !r.DryRun && m.node.CatchUp(limited) != nil {
+		return failing(refuse(model.CodeNoMajority, "The pool has not confirmed which VMs have left the host.", "holdfast status")), nil
+	}
 	m.cfg.Inventory.Refresh(ctx) // whether the host has room
 	m.cfg.Status.Gather(ctx, 0)  // how each guest would move
 	return m.planMoveBack, nil

@@ -100,8 +100,8 @@ func (m *Manager) table() map[string]command {
 			role: api.Admin, line: typed("unclaim {vm} --on {on}"), forward: hostOfUnclaim, inspect: m.lastResort.inspectUnclaim, impact: says(noImpact),
 		},
 		"discard_copy": { // sudo is suggested only if there is a copy to discard
-			role: api.Admin, line: typed("discard-copy {vm} --on {on}"), obstacle: refusalOf(m.lastResort.planDiscardCopy), confirm: confirm,
-			plan: m.lastResort.planDiscardCopy,
+			role: api.Admin, line: typed("discard-copy {vm} --on {on}"), obstacle: m.lastResort.refuseDiscardCopy, confirm: confirm,
+			inspect: m.lastResort.inspectDiscardCopy,
 		},
 	}
 }

@@ -334,7 +334,7 @@ func (m *machine) powerOff(loss faults.Unsynced) {
 	if m.off {
 		return
 	}
-	m.off = true
+	m.off, m.w.powerLostAt = true, time.Now()
 	m.net.SetDown(true)
 	if m.process != nil {
 		m.process.links.Drop()

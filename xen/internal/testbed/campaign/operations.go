@@ -140,6 +140,8 @@ func (w *world) checkOutcome(op *operation) {
 		}
 		w.checkCopies(op)
 	case !w.undisturbed(op):
+	case state == v1.Operation_NOT_KNOWN && op.Code == "NO_ANSWER" && time.Since(w.powerLostAt) < 2*detectionTime:
+		// A machine that boots at once is refused as a clone until its earlier self has been silent for long enough.
 	case state == v1.Operation_CANCELLED, op.Code == "OUTCOME_UNKNOWN", state == v1.Operation_NOT_KNOWN && op.Code == "NO_ANSWER":
 		w.violate(RuleUntrue, "%s has ended as %v, although nothing has disturbed it: %s", op, state, op.Text)
 	case op.Command == "drill" || op.Command == "test_recovery": // a rehearsal can take place, and fail
