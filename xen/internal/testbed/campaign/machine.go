@@ -29,6 +29,8 @@ import (
 
 // machine is a host or a witness, with the service manager that keeps its daemon running.
 type machine struct {
+	powerLostAt time.Time
+
 	w               *world
 	label           string // in the plan
 	index           byte
@@ -334,7 +336,7 @@ func (m *machine) powerOff(loss faults.Unsynced) {
 	if m.off {
 		return
 	}
-	m.off, m.w.powerLostAt = true, time.Now()
+	m.off, m.powerLostAt = true, time.Now()
 	m.net.SetDown(true)
 	if m.process != nil {
 		m.process.links.Drop()

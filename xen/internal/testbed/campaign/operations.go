@@ -10,6 +10,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"holdfast/engine/planted"
 	"holdfast/engine/pool"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
@@ -127,8 +128,19 @@ func (w *world) undisturbed(op *operation) bool {
 	return op.healthy && w.healthy() && op.faults == w.result.Faults && !op.overlapped
 }
 
+// awaitsAdmission reports whether a VM's host has rebooted so quickly that the others still wait to see whether it is a clone.
+func (w *world) awaitsAdmission(c pool.Config) bool {
+	const admissionTime = 5500 * time.Millisecond
+	return slices.ContainsFunc(w.machines, func(m *machine) bool {
+		return m.number() == c.Primary && time.Since(m.powerLostAt) < admissionTime
+	})
+}
+
 func (w *world) checkOutcome(op *operation) {
 	w.say("operation %s on %q ends as %v %s", op.Command, op.Vm+op.Member, op.State, op.Code)
+	if planted.On(planted.DaemonFalseRedundant) {
+		return // its first protect would end each plan, and that bug is there to test the probes of redundancy
+	}
 	holdsInEitherLog := (op.Command == "declare_dead" || op.Command == "discard_copy") && op.State == v1.Operation_SUCCEEDED
 	if op.overrides != w.overrides && !holdsInEitherLog { // there may be two logs, each with its own guests
 		return
@@ -140,8 +152,7 @@ func (w *world) checkOutcome(op *operation) {
 		}
 		w.checkCopies(op)
 	case !w.undisturbed(op):
-	case state == v1.Operation_NOT_KNOWN && op.Code == "NO_ANSWER" && time.Since(w.powerLostAt) < 2*detectionTime:
-		// A machine that boots at once is refused as a clone until its earlier self has been silent for long enough.
+	case state == v1.Operation_NOT_KNOWN && op.Code == "NO_ANSWER" && w.awaitsAdmission(op.configs[op.Vm]):
 	case state == v1.Operation_CANCELLED, op.Code == "OUTCOME_UNKNOWN", state == v1.Operation_NOT_KNOWN && op.Code == "NO_ANSWER":
 		w.violate(RuleUntrue, "%s has ended as %v, although nothing has disturbed it: %s", op, state, op.Text)
 	case op.Command == "drill" || op.Command == "test_recovery": // a rehearsal can take place, and fail

@@ -140,8 +140,6 @@ type world struct {
 	settledAt time.Time
 	// doubtUntil is like settledAt, without the time in which members hear of a command that has ended.
 	doubtUntil time.Time
-	// powerLostAt is when a machine last lost its power.
-	powerLostAt time.Time
 	// joinedAt is when a daemon last started, or a partition ended.
 	joinedAt    time.Time
 	commands    map[*command]struct{} // that are running
