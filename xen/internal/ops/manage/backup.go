@@ -203,7 +203,7 @@ func (m *backupCommands) writeBackup(
 	return manifest.Time, err
 }
 
-// confirmPlan makes sure that a VM which is off in this host's log has not been started elsewhere. Hearing a majority does not
+// confirmPlan makes sure that a VM has not been started elsewhere without this host's knowledge. Hearing a majority does not
 // prove that, least of all just after a boot.
 func (m *backupCommands) confirmPlan(ctx context.Context, r request, p *plan) error {
 	limited, cancel := context.WithTimeout(ctx, model.OrderPatience)

@@ -31,6 +31,9 @@ func (m *Manager) WriteBackup(ctx context.Context, vm string, to io.Writer, prog
 	defer cancel() // ends abortWhenLost
 	p, err := m.backups.planInLoop(r, m.backups.planBackup)
 	if err == nil {
+		err = m.backups.confirmExposed(ctx, r, p)
+	}
+	if err == nil {
 		instant, err = m.backups.writeBackup(ctx, r, p, to, progress)
 	}
 	if refusal, is := errors.AsType[answerError](err); is && slices.Contains(passing, refusal.answer.Code) {
@@ -39,6 +42,19 @@ func (m *Manager) WriteBackup(ctx context.Context, vm string, to io.Writer, prog
 		return instant, errors.New(explainBackupFailure(ctx, err, nil))
 	}
 	return instant, nil
+}
+
+// confirmExposed asks the pool about a VM that has no second host to confirm its state. After a forced start elsewhere, a host that
+// is cut off would otherwise store the abandoned instance as the newest backup, and prune a good one for it.
+func (m *backupCommands) confirmExposed(ctx context.Context, r request, p *plan) error {
+	exposed, err := inLoop(m.node, func() bool {
+		c := m.node.Pool().VM(p.order.VM)
+		return c.Exposed() && !c.Off
+	})
+	if err != nil || !exposed {
+		return err
+	}
+	return m.confirmPlan(ctx, r, p)
 }
 
 // scheduleChange is a VM or group whose backup schedule a command changes.

@@ -17,15 +17,17 @@ const inSyncTimeout = 2 * time.Second
 // notices its loss only late.
 func (m *lastResortCommands) inspectDiscardCopy(ctx context.Context, r request) (planner, error) {
 	var c pool.Config
-	var heard, silent model.NodeSet
+	var heard model.NodeSet
 	if err := m.node.Do(func() { c, heard = m.node.Pool().VM(m.node.FindVM(r.GetDiscardCopy().GetVm())), m.heard() }); err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, inSyncTimeout)
-	defer cancel()
-	silent = (c.InSync & heard).Without(m.node.Self())
-	for host := range m.cfg.Inventory.AskHomes(ctx, &c, silent, false) {
-		silent = silent.Without(host)
+	silent := (c.InSync & heard).Without(m.node.Self())
+	if !silent.Empty() {
+		ctx, cancel := context.WithTimeout(ctx, inSyncTimeout)
+		defer cancel()
+		for host := range m.cfg.Inventory.AskHomes(ctx, &c, silent, false) {
+			silent = silent.Without(host)
+		}
 	}
 	return func(r request) (*plan, error) { return m.planDiscardCopy(r, silent) }, nil
 }
