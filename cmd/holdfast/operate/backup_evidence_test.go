@@ -67,7 +67,7 @@ func testUnmountedDestination(t *testing.T) {
 	}
 	succeeds(t, g.W, "set", "db", "backup-to=usb", "backup-every=10s", "backup-keep=2")
 	require.True(t, awaitBackup(g.W, "a").Verified)
-	require.Regexp(t, `VERIFIED\n.*`+api.Time(find(g.W.Status(), "db").Backups.Verified.AsTime())+`\n`, succeeds(t, g.W, "status", "db"))
+	require.Regexp(t, `VERIFIED\n.*`+api.Time(backupsSeenBy(g.W, "db").Verified.AsTime())+`\n`, succeeds(t, g.W, "status", "db"))
 
 	require.NoError(t, unix.Unmount(folder, unix.MNT_DETACH))
 	restart(g.A)
@@ -133,10 +133,10 @@ func testDestinationNamedLikeOff(t *testing.T) {
 	require.NoError(t, os.WriteFile(file, []byte("[vm.db]\nbackup-to = 'no'"), 0o600))
 	require.Contains(t, succeeds(t, g.W, "apply", file, "--dry-run"), "Nothing to change")
 	succeeds(t, g.W, "set", "db", "backup-keep=9")
-	require.Equal(t, "no", find(g.W.Status(), "db").Backups.To)
+	require.Equal(t, "no", backupsSeenBy(g.W, "db").To)
 
 	require.Contains(t, succeeds(t, g.W, "set", "db", "backup-to=none"), "so it means off")
-	require.Empty(t, find(g.W.Status(), "db").Backups.To)
+	require.Empty(t, backupsSeenBy(g.W, "db").To)
 }
 
 // Scripts need real time.
@@ -189,13 +189,13 @@ func TestPruneNeedsEvidenceAndReportsFailure(t *testing.T) {
 	}), "ha")
 	succeeds(t, g.W, "set", "db", "backup-to=packed")
 	awaitBackupToDos(g.W, "db", "BACKUP_FAILING")
-	unproven := find(g.W.Status(), "db").Backups
+	unproven := backupsSeenBy(g.W, "db")
 	require.Nil(t, unproven.Last)
 	require.NotNil(t, unproven.Next, "it waits for its regular time, because retries could fill the destination")
 
 	succeeds(t, g.W, "set", "db", "backup-to=tee")
 	awaitBackupToDos(g.W, "db", "BACKUP_NOT_PRUNED")
-	require.Nil(t, find(g.W.Status(), "db").Backups.Verified)
+	require.Nil(t, backupsSeenBy(g.W, "db").Verified)
 	require.NoFileExists(t, pruned)
 
 	succeeds(t, g.W, "set", "db", "backup-to=good")
@@ -222,4 +222,13 @@ func TestDamagedFileDoesNotReplaceABackup(t *testing.T) {
 	require.NoError(t, err)
 	require.ErrorContains(t, file.commit(), "cannot be read back")
 	requireFile(t, path, data)
+}
+
+// backupsSeenBy waits for a status, because a single call to a member in real time can time out on a busy machine.
+func backupsSeenBy(m *daemontest.Member, vm string) (backups *v1.Backups) {
+	m.Await(func(s *v1.StatusResponse) bool {
+		backups = find(s, vm).Backups
+		return true
+	})
+	return backups
 }
