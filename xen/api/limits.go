@@ -33,7 +33,7 @@ var maxBytes = byField(map[int]string{
 		InviteRequest.name InviteUserRequest.user InviteUserRequest.role KeepCopy.vm Migrate.vm MoveCopy.vm NewDisk.name Place.vm
 		Place.level PoolSettings.customized Protect.vm Protect.level ProtectGuest.vm ProtectGuest.level RemoveUserRequest.user
 		Restore.vm Set.policy Set.checkpoint_method
-		ChangeDisc.vm CreateVM.vm CreateVM.level CreateVM.os CreateVM.bridges Reboot.vm Claim.vm Claim.disk Unclaim.vm
+		ChangeDisc.vm CreateVM.vm CreateVM.level CreateVM.os CreateVM.firmware CreateVM.bridges Reboot.vm Claim.vm Claim.disk Unclaim.vm
 		QualificationRun.id CreateProbeRequest.type CreateProbeRequest.bridge InjectRequest.vm
 		WaitOperationRequest.id CancelOperationRequest.id`,
 

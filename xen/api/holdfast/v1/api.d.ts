@@ -620,6 +620,8 @@ declare namespace API {
     diskBytes: string[];
     iso: string;
     bridges: string[];
+    firmware: string;
+    vlans: number[];
   }
   interface ChangeDisc {
     vm: string;

@@ -5255,6 +5255,8 @@ type CreateVM struct {
 	DiskBytes     []uint64               `protobuf:"varint,8,rep,packed,name=disk_bytes,json=diskBytes,proto3" json:"disk_bytes,omitempty"` // one to three disks
 	Iso           string                 `protobuf:"bytes,9,opt,name=iso,proto3" json:"iso,omitempty"`                                      // as in ChangeDisc
 	Bridges       []string               `protobuf:"bytes,10,rep,name=bridges,proto3" json:"bridges,omitempty"`                             // one for each NIC; empty: one NIC on the host's default bridge
+	Firmware      string                 `protobuf:"bytes,11,opt,name=firmware,proto3" json:"firmware,omitempty"`                           // bios or uefi; empty: uefi for Windows and for a first disk over 2 TiB if its hosts have it, and else bios
+	Vlans         []uint32               `protobuf:"varint,12,rep,packed,name=vlans,proto3" json:"vlans,omitempty"`                         // one for each NIC, from 1 to 4094, or 0 for none; empty: no NIC has a VLAN
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5355,6 +5357,20 @@ func (x *CreateVM) GetIso() string {
 func (x *CreateVM) GetBridges() []string {
 	if x != nil {
 		return x.Bridges
+	}
+	return nil
+}
+
+func (x *CreateVM) GetFirmware() string {
+	if x != nil {
+		return x.Firmware
+	}
+	return ""
+}
+
+func (x *CreateVM) GetVlans() []uint32 {
+	if x != nil {
+		return x.Vlans
 	}
 	return nil
 }
@@ -7033,7 +7049,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x02on\x18\x02 \x01(\tR\x02on\x12\x14\n" +
 	"\x05level\x18\x03 \x01(\tR\x05level\x12\x12\n" +
 	"\x04boot\x18\x04 \x01(\bR\x04boot\x12\x16\n" +
-	"\x06second\x18\x05 \x01(\tR\x06second\"\xe8\x01\n" +
+	"\x06second\x18\x05 \x01(\tR\x06second\"\x9a\x02\n" +
 	"\bCreateVM\x12\x0e\n" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\tR\x05level\x12\x0e\n" +
@@ -7047,7 +7063,9 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"disk_bytes\x18\b \x03(\x04R\tdiskBytes\x12\x10\n" +
 	"\x03iso\x18\t \x01(\tR\x03iso\x12\x18\n" +
 	"\abridges\x18\n" +
-	" \x03(\tR\abridges\".\n" +
+	" \x03(\tR\abridges\x12\x1a\n" +
+	"\bfirmware\x18\v \x01(\tR\bfirmware\x12\x14\n" +
+	"\x05vlans\x18\f \x03(\rR\x05vlans\".\n" +
 	"\n" +
 	"ChangeDisc\x12\x0e\n" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x10\n" +
