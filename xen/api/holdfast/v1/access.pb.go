@@ -123,6 +123,8 @@ type Session struct {
 	Pool          string                 `protobuf:"bytes,5,opt,name=pool,proto3" json:"pool,omitempty"`
 	Member        string                 `protobuf:"bytes,6,opt,name=member,proto3" json:"member,omitempty"`     // the responding one
 	Consoles      []*Console             `protobuf:"bytes,7,rep,name=consoles,proto3" json:"consoles,omitempty"` // of the other members
+	HasPassword   bool                   `protobuf:"varint,8,opt,name=has_password,json=hasPassword,proto3" json:"has_password,omitempty"`
+	HasTotp       bool                   `protobuf:"varint,9,opt,name=has_totp,json=hasTotp,proto3" json:"has_totp,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -204,6 +206,20 @@ func (x *Session) GetConsoles() []*Console {
 		return x.Consoles
 	}
 	return nil
+}
+
+func (x *Session) GetHasPassword() bool {
+	if x != nil {
+		return x.HasPassword
+	}
+	return false
+}
+
+func (x *Session) GetHasTotp() bool {
+	if x != nil {
+		return x.HasTotp
+	}
+	return false
 }
 
 type Console struct {
@@ -821,6 +837,8 @@ type User struct {
 	Credentials   uint32                 `protobuf:"varint,5,opt,name=credentials,proto3" json:"credentials,omitempty"`                      // on how many machines the command line is logged in
 	InvitedUntil  *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=invited_until,json=invitedUntil,proto3" json:"invited_until,omitempty"` // while a token is open
 	Temporary     bool                   `protobuf:"varint,7,opt,name=temporary,proto3" json:"temporary,omitempty"`                          // a viewer whom the responding member let in while it had no quorum, for one session
+	HasPassword   bool                   `protobuf:"varint,8,opt,name=has_password,json=hasPassword,proto3" json:"has_password,omitempty"`
+	HasTotp       bool                   `protobuf:"varint,9,opt,name=has_totp,json=hasTotp,proto3" json:"has_totp,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -900,6 +918,20 @@ func (x *User) GetInvitedUntil() *timestamppb.Timestamp {
 func (x *User) GetTemporary() bool {
 	if x != nil {
 		return x.Temporary
+	}
+	return false
+}
+
+func (x *User) GetHasPassword() bool {
+	if x != nil {
+		return x.HasPassword
+	}
+	return false
+}
+
+func (x *User) GetHasTotp() bool {
+	if x != nil {
+		return x.HasTotp
 	}
 	return false
 }
@@ -1008,7 +1040,7 @@ const file_holdfast_v1_access_proto_rawDesc = "" +
 	"\x18holdfast/v1/access.proto\x12\vholdfast.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"&\n" +
 	"\fLogInRequest\x12\x16\n" +
 	"\x06secret\x18\x01 \x01(\tR\x06secret\"\x0f\n" +
-	"\rWhoAmIRequest\"\xe8\x01\n" +
+	"\rWhoAmIRequest\"\xa6\x02\n" +
 	"\aSession\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12!\n" +
@@ -1016,7 +1048,9 @@ const file_holdfast_v1_access_proto_rawDesc = "" +
 	"\aexpires\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\x12\x12\n" +
 	"\x04pool\x18\x05 \x01(\tR\x04pool\x12\x16\n" +
 	"\x06member\x18\x06 \x01(\tR\x06member\x120\n" +
-	"\bconsoles\x18\a \x03(\v2\x14.holdfast.v1.ConsoleR\bconsoles\"j\n" +
+	"\bconsoles\x18\a \x03(\v2\x14.holdfast.v1.ConsoleR\bconsoles\x12!\n" +
+	"\fhas_password\x18\b \x01(\bR\vhasPassword\x12\x19\n" +
+	"\bhas_totp\x18\t \x01(\bR\ahasTotp\"j\n" +
 	"\aConsole\x12\x16\n" +
 	"\x06member\x18\x01 \x01(\tR\x06member\x12\x10\n" +
 	"\x03url\x18\x02 \x01(\tR\x03url\x12\x1b\n" +
@@ -1055,7 +1089,7 @@ const file_holdfast_v1_access_proto_rawDesc = "" +
 	"\x11ListUsersResponse\x12'\n" +
 	"\x05users\x18\x01 \x03(\v2\x11.holdfast.v1.UserR\x05users\x12\x18\n" +
 	"\aenabled\x18\x02 \x01(\bR\aenabled\x120\n" +
-	"\bconsoles\x18\x03 \x03(\v2\x14.holdfast.v1.ConsoleR\bconsoles\"\xfc\x01\n" +
+	"\bconsoles\x18\x03 \x03(\v2\x14.holdfast.v1.ConsoleR\bconsoles\"\xba\x02\n" +
 	"\x04User\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x19\n" +
@@ -1063,7 +1097,9 @@ const file_holdfast_v1_access_proto_rawDesc = "" +
 	"\x05added\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05added\x12 \n" +
 	"\vcredentials\x18\x05 \x01(\rR\vcredentials\x12?\n" +
 	"\rinvited_until\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\finvitedUntil\x12\x1c\n" +
-	"\ttemporary\x18\a \x01(\bR\ttemporary\"9\n" +
+	"\ttemporary\x18\a \x01(\bR\ttemporary\x12!\n" +
+	"\fhas_password\x18\b \x01(\bR\vhasPassword\x12\x19\n" +
+	"\bhas_totp\x18\t \x01(\bR\ahasTotp\"9\n" +
 	"\x11RemoveUserRequest\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x10\n" +
 	"\x03all\x18\x02 \x01(\bR\x03all\"2\n" +

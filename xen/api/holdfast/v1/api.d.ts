@@ -14,6 +14,8 @@ declare namespace API {
     pool: string;
     member: string;
     consoles: Console[];
+    hasPassword: boolean;
+    hasTotp: boolean;
   }
   interface Console {
     member: string;
@@ -71,6 +73,8 @@ declare namespace API {
     credentials: number;
     invitedUntil?: string;
     temporary: boolean;
+    hasPassword: boolean;
+    hasTotp: boolean;
   }
   interface RemoveUserRequest {
     user: string;
@@ -185,6 +189,40 @@ declare namespace API {
   }
   interface CancelOperationResponse {
     operation?: Operation;
+  }
+  interface PasswordLogInRequest {
+    user: string;
+    password: string;
+    code: string;
+  }
+  interface PasswordLogInResponse {
+    session?: Session;
+    codeRequired: boolean;
+  }
+  interface SetPasswordRequest {
+    user: string;
+    password: string;
+    hash: string;
+    role: string;
+    currentPassword: string;
+  }
+  interface RemovePasswordRequest {
+    user: string;
+    currentPassword: string;
+  }
+  interface PasswordChange {
+    unreached: string[];
+  }
+  interface NewTOTPRequest {
+  }
+  interface NewTOTPResponse {
+    secret: string;
+    qrCode: string;
+  }
+  interface ConfirmTOTPRequest {
+    secret: string;
+    code: string;
+    currentPassword: string;
   }
   interface HaltRequest {
     vm: string;
@@ -840,6 +878,12 @@ declare namespace API {
     "Operations/List": [ListOperationsRequest, ListOperationsResponse];
     "Operations/Wait": [WaitOperationRequest, WaitOperationResponse];
     "Operations/Cancel": [CancelOperationRequest, CancelOperationResponse];
+    "Passwords/LogIn": [PasswordLogInRequest, PasswordLogInResponse];
+    "Passwords/Set": [SetPasswordRequest, PasswordChange];
+    "Passwords/Remove": [RemovePasswordRequest, PasswordChange];
+    "Passwords/NewTOTP": [NewTOTPRequest, NewTOTPResponse];
+    "Passwords/ConfirmTOTP": [ConfirmTOTPRequest, PasswordChange];
+    "Passwords/RemoveTOTP": [RemovePasswordRequest, PasswordChange];
     "Pool/Status": [StatusRequest, StatusResponse];
     "Pool/Do": [DoRequest, DoResponse];
     "Pool/Events": [EventsRequest, EventsResponse];
