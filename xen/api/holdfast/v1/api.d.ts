@@ -149,6 +149,46 @@ declare namespace API {
     truncated: boolean;
     error: string;
   }
+  interface Disc {
+    id: string;
+    name: string;
+    path: string;
+    bytes: string;
+    sha256: string;
+    state: Disc_State;
+    percent: number;
+    copies: Disc_Copy[];
+    vms: string[];
+  }
+  type Disc_State = "UPLOADING" | "COPYING" | "READY" | "UNAVAILABLE";
+  interface Disc_Copy {
+    host: string;
+    bytes: string;
+    verified: boolean;
+    error: string;
+  }
+  interface ListDiscsRequest {
+  }
+  interface ListDiscsResponse {
+    discs: Disc[];
+  }
+  interface BeginDiscRequest {
+    name: string;
+    bytes: string;
+    head: string;
+    crc32: number;
+    dryRun: boolean;
+  }
+  interface BeginDiscResponse {
+    id: string;
+    offset: string;
+  }
+  interface DeleteDiscRequest {
+    name: string;
+    dryRun: boolean;
+  }
+  interface DeleteDiscResponse {
+  }
   interface Operation {
     id: string;
     command: string;
@@ -875,6 +915,9 @@ declare namespace API {
     "Alerts/Status": [AlertStatusRequest, AlertStatusResponse];
     "Diagnostics/Doctor": [DoctorRequest, DoctorResponse];
     "Diagnostics/Support": [SupportRequest, SupportResponse];
+    "Discs/List": [ListDiscsRequest, ListDiscsResponse];
+    "Discs/Begin": [BeginDiscRequest, BeginDiscResponse];
+    "Discs/Delete": [DeleteDiscRequest, DeleteDiscResponse];
     "Operations/List": [ListOperationsRequest, ListOperationsResponse];
     "Operations/Wait": [WaitOperationRequest, WaitOperationResponse];
     "Operations/Cancel": [CancelOperationRequest, CancelOperationResponse];
