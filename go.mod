@@ -38,6 +38,11 @@ require (
 require github.com/cilium/ebpf v0.22.0
 
 require (
+	github.com/boombuler/barcode v1.1.1 // indirect
+	github.com/pquerna/otp v1.5.0
+)
+
+require (
 	github.com/chromedp/cdproto v0.160.1
 	github.com/chromedp/chromedp v0.24.0
 	github.com/cpuguy83/go-md2man/v2 v2.0.6

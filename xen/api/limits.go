@@ -35,10 +35,14 @@ var maxBytes = byField(map[int]string{
 		Restore.vm Set.policy Set.checkpoint_method
 		ChangeDisc.vm CreateVM.vm CreateVM.level CreateVM.os CreateVM.firmware CreateVM.bridges Reboot.vm Claim.vm Claim.disk Unclaim.vm
 		QualificationRun.id CreateProbeRequest.type CreateProbeRequest.bridge InjectRequest.vm
+		PasswordLogInRequest.user PasswordLogInRequest.code SetPasswordRequest.user SetPasswordRequest.role SetPasswordRequest.hash
+		RemovePasswordRequest.user ConfirmTOTPRequest.secret ConfirmTOTPRequest.code
 		WaitOperationRequest.id CancelOperationRequest.id`,
 
 	// Paths, secrets and other lines.
 	4 << 10: `Apply.file_name ChangeDisc.iso Claim.device CreateVM.iso Configure.add_nics DoRequest.order_id Import.folder LogInRequest.secret NewDisk.device
+		PasswordLogInRequest.password SetPasswordRequest.password SetPasswordRequest.current_password
+		RemovePasswordRequest.current_password ConfirmTOTPRequest.current_password
 		PollRequest.revision RedeemRequest.secret`,
 
 	// Settings, and whatever may have the name of a member: earlier releases accepted any that the pool's log could store.

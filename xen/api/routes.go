@@ -52,6 +52,13 @@ var leastRole = map[string]Role{
 	rpc.AccessListUsersProcedure:  Admin,
 	rpc.AccessRemoveUserProcedure: Admin,
 
+	rpc.PasswordsLogInProcedure:       Nobody,
+	rpc.PasswordsSetProcedure:         Viewer,
+	rpc.PasswordsRemoveProcedure:      Admin,
+	rpc.PasswordsNewTOTPProcedure:     Viewer,
+	rpc.PasswordsConfirmTOTPProcedure: Viewer,
+	rpc.PasswordsRemoveTOTPProcedure:  Viewer,
+
 	rpc.AlertsStatusProcedure: Viewer,
 	rpc.AlertsTestProcedure:   Operator,
 }

@@ -216,6 +216,7 @@ var (
 	Stranger       = composed("stranger", Warning, "The machine at a member's address has an unexpected key.")
 	DaemonRestart  = composed("restart", Normal, "A member's daemon restarts for an upgrade.")
 	RemoteAccess   = define("remote-access", Warning, "Remote access to {member} is impaired: {reason}.")
+	LogInsFailed   = define("log-ins-failed", Normal, "Many log-ins from {address} have failed, so {member} slows them down.")
 	DrillStarted   = define("drill", Normal, "Drill by {operator}: {member} is reset on purpose.")
 	DrillPassed    = variant("drill", Normal, "{text}").means("A drill has passed.")
 	DrillFailed    = variant("drill", Warning, "{text}").means("A drill has ended without passing.")

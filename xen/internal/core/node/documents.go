@@ -49,6 +49,7 @@ const (
 	DocumentLastDrill        = 12
 	DocumentPowerDown        = 13
 	DocumentOverrides        = 14
+	DocumentPasswords        = 15
 )
 
 // MemberDocument says where a member is reached, and what it runs guests with.
