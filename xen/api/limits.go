@@ -37,6 +37,7 @@ var maxBytes = byField(map[int]string{
 		QualificationRun.id CreateProbeRequest.type CreateProbeRequest.bridge InjectRequest.vm
 		PasswordLogInRequest.user PasswordLogInRequest.code SetPasswordRequest.user SetPasswordRequest.role SetPasswordRequest.hash
 		RemovePasswordRequest.user ConfirmTOTPRequest.secret ConfirmTOTPRequest.code
+		Configure.revision NICChange.nic NICChange.bridge
 		WaitOperationRequest.id CancelOperationRequest.id`,
 
 	// Paths, secrets and other lines.

@@ -367,6 +367,8 @@ declare namespace API {
     backups?: Backups;
     migration?: Migration;
     configPending: boolean;
+    pendingChanges: string[];
+    restarting: boolean;
   }
   type VM_State = "STATE_UNSPECIFIED" | "NOT_KNOWN" | "REDUNDANT" | "ONE_COPY" | "UNPROTECTED" | "STARTING" | "OFF" | "OUT_OF_SERVICE" | "STANDS_STILL" | "UPGRADING";
   interface Recovery {
@@ -606,6 +608,14 @@ declare namespace API {
     addNics: string[];
     removeDisks: string[];
     addDisks: NewDisk[];
+    setNics: NICChange[];
+    revision: string;
+    restart: boolean;
+  }
+  interface NICChange {
+    nic: string;
+    bridge?: string;
+    vlan?: number;
   }
   interface NewDisk {
     name: string;
@@ -617,6 +627,11 @@ declare namespace API {
     pending: string;
     changes: string[];
     redacted: boolean;
+    revision: string;
+    memoryMib: string;
+    vcpus: number;
+    nics: NIC[];
+    disks: Disk[];
   }
   interface MoveCopy {
     vm: string;
@@ -897,6 +912,11 @@ declare namespace API {
     addedLatencyP99Ms?: Figure;
     recoveryAgeMs?: Figure;
     recoveryTargetMs?: number;
+    cpuPercent?: Figure;
+    diskReadBytesPerSecond?: Figure;
+    diskWrittenBytesPerSecond?: Figure;
+    networkReceivedBytesPerSecond?: Figure;
+    networkSentBytesPerSecond?: Figure;
   }
   interface Figure {
     mean: number;

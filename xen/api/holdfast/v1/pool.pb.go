@@ -529,7 +529,7 @@ func (x DoResponse_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use DoResponse_State.Descriptor instead.
 func (DoResponse_State) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{59, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{60, 0}
 }
 
 type Event_Weight int32
@@ -584,7 +584,7 @@ func (x Event_Weight) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Event_Weight.Descriptor instead.
 func (Event_Weight) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{60, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{61, 0}
 }
 
 type HaltRequest struct {
@@ -1393,18 +1393,20 @@ type VM struct {
 	// A sentence that says why the loss of a host would cost it more than its level allows, although it has both copies.
 	Risk string `protobuf:"bytes,25,opt,name=risk,proto3" json:"risk,omitempty"`
 	// What its current configuration gives it. 0: not known.
-	MemoryBytes   uint64     `protobuf:"varint,140,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
-	Vcpus         uint32     `protobuf:"varint,141,opt,name=vcpus,proto3" json:"vcpus,omitempty"`
-	Nics          []*NIC     `protobuf:"bytes,142,rep,name=nics,proto3" json:"nics,omitempty"`
-	CpuPercent    *uint32    `protobuf:"varint,143,opt,name=cpu_percent,json=cpuPercent,proto3,oneof" json:"cpu_percent,omitempty"` // how busy its vCPUs were on average, over ten seconds; absent if its host has not measured that
-	Group         string     `protobuf:"bytes,35,opt,name=group,proto3" json:"group,omitempty"`
-	StartOrder    uint32     `protobuf:"varint,36,opt,name=start_order,json=startOrder,proto3" json:"start_order,omitempty"`          // its own, or that of its group; 0: none
-	Recovery      *Recovery  `protobuf:"bytes,30,opt,name=recovery,proto3" json:"recovery,omitempty"`                                 // only if it has a recovery copy
-	Backups       *Backups   `protobuf:"bytes,130,opt,name=backups,proto3" json:"backups,omitempty"`                                  // only if it has a backup schedule, or has had backups from one
-	Migration     *Migration `protobuf:"bytes,100,opt,name=migration,proto3" json:"migration,omitempty"`                              // only if it has another host to move to, and its own host reports it
-	ConfigPending bool       `protobuf:"varint,50,opt,name=config_pending,json=configPending,proto3" json:"config_pending,omitempty"` // its configuration has changes that take effect when it is next started
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	MemoryBytes    uint64     `protobuf:"varint,140,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
+	Vcpus          uint32     `protobuf:"varint,141,opt,name=vcpus,proto3" json:"vcpus,omitempty"`
+	Nics           []*NIC     `protobuf:"bytes,142,rep,name=nics,proto3" json:"nics,omitempty"`
+	CpuPercent     *uint32    `protobuf:"varint,143,opt,name=cpu_percent,json=cpuPercent,proto3,oneof" json:"cpu_percent,omitempty"` // how busy its vCPUs were on average, over ten seconds; absent if its host has not measured that
+	Group          string     `protobuf:"bytes,35,opt,name=group,proto3" json:"group,omitempty"`
+	StartOrder     uint32     `protobuf:"varint,36,opt,name=start_order,json=startOrder,proto3" json:"start_order,omitempty"`            // its own, or that of its group; 0: none
+	Recovery       *Recovery  `protobuf:"bytes,30,opt,name=recovery,proto3" json:"recovery,omitempty"`                                   // only if it has a recovery copy
+	Backups        *Backups   `protobuf:"bytes,130,opt,name=backups,proto3" json:"backups,omitempty"`                                    // only if it has a backup schedule, or has had backups from one
+	Migration      *Migration `protobuf:"bytes,100,opt,name=migration,proto3" json:"migration,omitempty"`                                // only if it has another host to move to, and its own host reports it
+	ConfigPending  bool       `protobuf:"varint,50,opt,name=config_pending,json=configPending,proto3" json:"config_pending,omitempty"`   // its configuration has changes that take effect when it is next started
+	PendingChanges []string   `protobuf:"bytes,51,rep,name=pending_changes,json=pendingChanges,proto3" json:"pending_changes,omitempty"` // those changes, for people; empty if an earlier release has stored them
+	Restarting     bool       `protobuf:"varint,52,opt,name=restarting,proto3" json:"restarting,omitempty"`                              // it is being stopped and started for them, see Configure.restart
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *VM) Reset() {
@@ -1692,6 +1694,20 @@ func (x *VM) GetMigration() *Migration {
 func (x *VM) GetConfigPending() bool {
 	if x != nil {
 		return x.ConfigPending
+	}
+	return false
+}
+
+func (x *VM) GetPendingChanges() []string {
+	if x != nil {
+		return x.PendingChanges
+	}
+	return nil
+}
+
+func (x *VM) GetRestarting() bool {
+	if x != nil {
+		return x.Restarting
 	}
 	return false
 }
@@ -2574,7 +2590,7 @@ type DoRequest struct {
 	UntilBoot bool `protobuf:"varint,7,opt,name=until_boot,json=untilBoot,proto3" json:"until_boot,omitempty"`
 	// For forget: release a disk that is out of date. For protect: accept a disk that was out of date when it was released.
 	Force bool `protobuf:"varint,8,opt,name=force,proto3" json:"force,omitempty"`
-	// For stop and power_down: how long the guest may take to shut down before it is destroyed. The default is its shutdown-timeout.
+	// For stop, power_down and Configure.restart: how long the guest may take to shut down before it is destroyed. The default is its shutdown-timeout.
 	ShutdownSeconds *uint32 `protobuf:"varint,9,opt,name=shutdown_seconds,json=shutdownSeconds,proto3,oneof" json:"shutdown_seconds,omitempty"`
 	// For resume: also move back the VMs that left the host for its maintenance.
 	MoveBack bool `protobuf:"varint,160,opt,name=move_back,json=moveBack,proto3" json:"move_back,omitempty"`
@@ -4255,19 +4271,26 @@ func (x *Drill) GetBoot() string {
 
 // Configure changes the configuration that a VM gets when it is next started, and needs an administrator. The changes add to
 // those that are pending, in the order of the fields. One that removes a disk needs DoRequest.confirm.
+// A browser may not set config, add_nics or NewDisk.device.
 type Configure struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Vm            string                 `protobuf:"bytes,1,opt,name=vm,proto3" json:"vm,omitempty"`
-	Discard       bool                   `protobuf:"varint,2,opt,name=discard,proto3" json:"discard,omitempty"` // drop the pending changes
-	Config        string                 `protobuf:"bytes,3,opt,name=config,proto3" json:"config,omitempty"`    // a complete xl.cfg(5). Where it has no UUID or MAC address, the VM keeps the one that it has.
-	MemoryMib     *uint64                `protobuf:"varint,4,opt,name=memory_mib,json=memoryMib,proto3,oneof" json:"memory_mib,omitempty"`
-	MaxmemMib     *uint64                `protobuf:"varint,5,opt,name=maxmem_mib,json=maxmemMib,proto3,oneof" json:"maxmem_mib,omitempty"`
-	Vcpus         *uint32                `protobuf:"varint,6,opt,name=vcpus,proto3,oneof" json:"vcpus,omitempty"`
-	Maxvcpus      *uint32                `protobuf:"varint,7,opt,name=maxvcpus,proto3,oneof" json:"maxvcpus,omitempty"`
-	RemoveNics    []string               `protobuf:"bytes,8,rep,name=remove_nics,json=removeNics,proto3" json:"remove_nics,omitempty"`     // each by its number or its MAC address
-	AddNics       []string               `protobuf:"bytes,9,rep,name=add_nics,json=addNics,proto3" json:"add_nics,omitempty"`              // each as in xl-network-configuration(5), such as bridge=xenbr1
-	RemoveDisks   []string               `protobuf:"bytes,10,rep,name=remove_disks,json=removeDisks,proto3" json:"remove_disks,omitempty"` // such as xvdb
-	AddDisks      []*NewDisk             `protobuf:"bytes,11,rep,name=add_disks,json=addDisks,proto3" json:"add_disks,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Vm          string                 `protobuf:"bytes,1,opt,name=vm,proto3" json:"vm,omitempty"`
+	Discard     bool                   `protobuf:"varint,2,opt,name=discard,proto3" json:"discard,omitempty"` // drop the pending changes
+	Config      string                 `protobuf:"bytes,3,opt,name=config,proto3" json:"config,omitempty"`    // a complete xl.cfg(5). Where it has no UUID or MAC address, the VM keeps the one that it has.
+	MemoryMib   *uint64                `protobuf:"varint,4,opt,name=memory_mib,json=memoryMib,proto3,oneof" json:"memory_mib,omitempty"`
+	MaxmemMib   *uint64                `protobuf:"varint,5,opt,name=maxmem_mib,json=maxmemMib,proto3,oneof" json:"maxmem_mib,omitempty"`
+	Vcpus       *uint32                `protobuf:"varint,6,opt,name=vcpus,proto3,oneof" json:"vcpus,omitempty"`
+	Maxvcpus    *uint32                `protobuf:"varint,7,opt,name=maxvcpus,proto3,oneof" json:"maxvcpus,omitempty"`
+	RemoveNics  []string               `protobuf:"bytes,8,rep,name=remove_nics,json=removeNics,proto3" json:"remove_nics,omitempty"`     // each by its number or its MAC address
+	AddNics     []string               `protobuf:"bytes,9,rep,name=add_nics,json=addNics,proto3" json:"add_nics,omitempty"`              // each as in xl-network-configuration(5), such as bridge=xenbr1
+	RemoveDisks []string               `protobuf:"bytes,10,rep,name=remove_disks,json=removeDisks,proto3" json:"remove_disks,omitempty"` // such as xvdb
+	AddDisks    []*NewDisk             `protobuf:"bytes,11,rep,name=add_disks,json=addDisks,proto3" json:"add_disks,omitempty"`
+	SetNics     []*NICChange           `protobuf:"bytes,12,rep,name=set_nics,json=setNics,proto3" json:"set_nics,omitempty"`
+	// From Configuration. If set, the operation is refused if the configuration or its pending changes are no longer the same.
+	Revision string `protobuf:"bytes,13,opt,name=revision,proto3" json:"revision,omitempty"`
+	// Apply all pending changes now: shut the VM down, as stop does, and start it. The pool completes that even if the responding
+	// member fails. A VM that is off stays off, and one without changes keeps running.
+	Restart       bool `protobuf:"varint,14,opt,name=restart,proto3" json:"restart,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4379,10 +4402,92 @@ func (x *Configure) GetAddDisks() []*NewDisk {
 	return nil
 }
 
+func (x *Configure) GetSetNics() []*NICChange {
+	if x != nil {
+		return x.SetNics
+	}
+	return nil
+}
+
+func (x *Configure) GetRevision() string {
+	if x != nil {
+		return x.Revision
+	}
+	return ""
+}
+
+func (x *Configure) GetRestart() bool {
+	if x != nil {
+		return x.Restart
+	}
+	return false
+}
+
+// NICChange connects a NIC to another network, or adds one. A NIC keeps its MAC address, and whatever is not set here.
+type NICChange struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Nic           string                 `protobuf:"bytes,1,opt,name=nic,proto3" json:"nic,omitempty"`             // its number or its MAC address; empty: a new one, of the same model as the VM's first
+	Bridge        *string                `protobuf:"bytes,2,opt,name=bridge,proto3,oneof" json:"bridge,omitempty"` // empty: the host's default
+	Vlan          *uint32                `protobuf:"varint,3,opt,name=vlan,proto3,oneof" json:"vlan,omitempty"`    // from 1 to 4094; 0: none
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NICChange) Reset() {
+	*x = NICChange{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[37]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NICChange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NICChange) ProtoMessage() {}
+
+func (x *NICChange) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[37]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NICChange.ProtoReflect.Descriptor instead.
+func (*NICChange) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{37}
+}
+
+func (x *NICChange) GetNic() string {
+	if x != nil {
+		return x.Nic
+	}
+	return ""
+}
+
+func (x *NICChange) GetBridge() string {
+	if x != nil && x.Bridge != nil {
+		return *x.Bridge
+	}
+	return ""
+}
+
+func (x *NICChange) GetVlan() uint32 {
+	if x != nil && x.Vlan != nil {
+		return *x.Vlan
+	}
+	return 0
+}
+
 // NewDisk is a disk to add to a VM. It has either bytes or a device.
 type NewDisk struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`     // such as xvdb
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`     // such as xvdb; empty: the first that is free
 	Bytes         uint64                 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`  // of a blank disk
 	Device        string                 `protobuf:"bytes,3,opt,name=device,proto3" json:"device,omitempty"` // a device or file on the responding host, whose data the guest gets
 	unknownFields protoimpl.UnknownFields
@@ -4391,7 +4496,7 @@ type NewDisk struct {
 
 func (x *NewDisk) Reset() {
 	*x = NewDisk{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[37]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4403,7 +4508,7 @@ func (x *NewDisk) String() string {
 func (*NewDisk) ProtoMessage() {}
 
 func (x *NewDisk) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[37]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4416,7 +4521,7 @@ func (x *NewDisk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NewDisk.ProtoReflect.Descriptor instead.
 func (*NewDisk) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{37}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *NewDisk) GetName() string {
@@ -4442,18 +4547,24 @@ func (x *NewDisk) GetDevice() string {
 
 // Configuration is the xl.cfg(5) of a VM.
 type Configuration struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Current       string                 `protobuf:"bytes,1,opt,name=current,proto3" json:"current,omitempty"`
-	Pending       string                 `protobuf:"bytes,2,opt,name=pending,proto3" json:"pending,omitempty"`    // what it gets when it is next started; empty: the same
-	Changes       []string               `protobuf:"bytes,3,rep,name=changes,proto3" json:"changes,omitempty"`    // the differences, for people
-	Redacted      bool                   `protobuf:"varint,4,opt,name=redacted,proto3" json:"redacted,omitempty"` // the caller is no administrator, so comments and values that may be secret are left out
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Current  string                 `protobuf:"bytes,1,opt,name=current,proto3" json:"current,omitempty"`
+	Pending  string                 `protobuf:"bytes,2,opt,name=pending,proto3" json:"pending,omitempty"`    // what it gets when it is next started; empty: the same
+	Changes  []string               `protobuf:"bytes,3,rep,name=changes,proto3" json:"changes,omitempty"`    // the differences, for people
+	Redacted bool                   `protobuf:"varint,4,opt,name=redacted,proto3" json:"redacted,omitempty"` // the caller is no administrator, so comments and values that may be secret are left out
+	Revision string                 `protobuf:"bytes,5,opt,name=revision,proto3" json:"revision,omitempty"`  // identifies current and pending
+	// What the VM has after its next start.
+	MemoryMib     uint64  `protobuf:"varint,6,opt,name=memory_mib,json=memoryMib,proto3" json:"memory_mib,omitempty"`
+	Vcpus         uint32  `protobuf:"varint,7,opt,name=vcpus,proto3" json:"vcpus,omitempty"`
+	Nics          []*NIC  `protobuf:"bytes,8,rep,name=nics,proto3" json:"nics,omitempty"`
+	Disks         []*Disk `protobuf:"bytes,9,rep,name=disks,proto3" json:"disks,omitempty"` // the mirrored disks
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Configuration) Reset() {
 	*x = Configuration{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[38]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4465,7 +4576,7 @@ func (x *Configuration) String() string {
 func (*Configuration) ProtoMessage() {}
 
 func (x *Configuration) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[38]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4478,7 +4589,7 @@ func (x *Configuration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Configuration.ProtoReflect.Descriptor instead.
 func (*Configuration) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{38}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Configuration) GetCurrent() string {
@@ -4509,6 +4620,41 @@ func (x *Configuration) GetRedacted() bool {
 	return false
 }
 
+func (x *Configuration) GetRevision() string {
+	if x != nil {
+		return x.Revision
+	}
+	return ""
+}
+
+func (x *Configuration) GetMemoryMib() uint64 {
+	if x != nil {
+		return x.MemoryMib
+	}
+	return 0
+}
+
+func (x *Configuration) GetVcpus() uint32 {
+	if x != nil {
+		return x.Vcpus
+	}
+	return 0
+}
+
+func (x *Configuration) GetNics() []*NIC {
+	if x != nil {
+		return x.Nics
+	}
+	return nil
+}
+
+func (x *Configuration) GetDisks() []*Disk {
+	if x != nil {
+		return x.Disks
+	}
+	return nil
+}
+
 // MoveCopy moves a VM's second copy to another host.
 type MoveCopy struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4521,7 +4667,7 @@ type MoveCopy struct {
 
 func (x *MoveCopy) Reset() {
 	*x = MoveCopy{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[39]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4533,7 +4679,7 @@ func (x *MoveCopy) String() string {
 func (*MoveCopy) ProtoMessage() {}
 
 func (x *MoveCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[39]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4546,7 +4692,7 @@ func (x *MoveCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveCopy.ProtoReflect.Descriptor instead.
 func (*MoveCopy) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{39}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *MoveCopy) GetVm() string {
@@ -4581,7 +4727,7 @@ type ForceStart struct {
 
 func (x *ForceStart) Reset() {
 	*x = ForceStart{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[40]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4593,7 +4739,7 @@ func (x *ForceStart) String() string {
 func (*ForceStart) ProtoMessage() {}
 
 func (x *ForceStart) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[40]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4606,7 +4752,7 @@ func (x *ForceStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceStart.ProtoReflect.Descriptor instead.
 func (*ForceStart) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{40}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ForceStart) GetVm() string {
@@ -4634,7 +4780,7 @@ type KeepCopy struct {
 
 func (x *KeepCopy) Reset() {
 	*x = KeepCopy{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[41]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4646,7 +4792,7 @@ func (x *KeepCopy) String() string {
 func (*KeepCopy) ProtoMessage() {}
 
 func (x *KeepCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[41]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4659,7 +4805,7 @@ func (x *KeepCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepCopy.ProtoReflect.Descriptor instead.
 func (*KeepCopy) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{41}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *KeepCopy) GetVm() string {
@@ -4688,7 +4834,7 @@ type Backup struct {
 
 func (x *Backup) Reset() {
 	*x = Backup{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[42]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4700,7 +4846,7 @@ func (x *Backup) String() string {
 func (*Backup) ProtoMessage() {}
 
 func (x *Backup) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[42]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4713,7 +4859,7 @@ func (x *Backup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backup.ProtoReflect.Descriptor instead.
 func (*Backup) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{42}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Backup) GetVm() string {
@@ -4749,7 +4895,7 @@ type Backups struct {
 
 func (x *Backups) Reset() {
 	*x = Backups{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[43]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4761,7 +4907,7 @@ func (x *Backups) String() string {
 func (*Backups) ProtoMessage() {}
 
 func (x *Backups) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[43]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4774,7 +4920,7 @@ func (x *Backups) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backups.ProtoReflect.Descriptor instead.
 func (*Backups) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{43}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Backups) GetTo() string {
@@ -4859,7 +5005,7 @@ type Restore struct {
 
 func (x *Restore) Reset() {
 	*x = Restore{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[44]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4871,7 +5017,7 @@ func (x *Restore) String() string {
 func (*Restore) ProtoMessage() {}
 
 func (x *Restore) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[44]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4884,7 +5030,7 @@ func (x *Restore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restore.ProtoReflect.Descriptor instead.
 func (*Restore) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{44}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Restore) GetVm() string {
@@ -4912,7 +5058,7 @@ type DiscardCopy struct {
 
 func (x *DiscardCopy) Reset() {
 	*x = DiscardCopy{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[45]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4924,7 +5070,7 @@ func (x *DiscardCopy) String() string {
 func (*DiscardCopy) ProtoMessage() {}
 
 func (x *DiscardCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[45]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4937,7 +5083,7 @@ func (x *DiscardCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscardCopy.ProtoReflect.Descriptor instead.
 func (*DiscardCopy) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{45}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *DiscardCopy) GetVm() string {
@@ -4967,7 +5113,7 @@ type Claim struct {
 
 func (x *Claim) Reset() {
 	*x = Claim{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[46]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4979,7 +5125,7 @@ func (x *Claim) String() string {
 func (*Claim) ProtoMessage() {}
 
 func (x *Claim) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[46]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4992,7 +5138,7 @@ func (x *Claim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Claim.ProtoReflect.Descriptor instead.
 func (*Claim) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{46}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Claim) GetVm() string {
@@ -5034,7 +5180,7 @@ type Unclaim struct {
 
 func (x *Unclaim) Reset() {
 	*x = Unclaim{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[47]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5046,7 +5192,7 @@ func (x *Unclaim) String() string {
 func (*Unclaim) ProtoMessage() {}
 
 func (x *Unclaim) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[47]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5059,7 +5205,7 @@ func (x *Unclaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unclaim.ProtoReflect.Descriptor instead.
 func (*Unclaim) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{47}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Unclaim) GetVm() string {
@@ -5095,7 +5241,7 @@ type Protect struct {
 
 func (x *Protect) Reset() {
 	*x = Protect{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[48]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5107,7 +5253,7 @@ func (x *Protect) String() string {
 func (*Protect) ProtoMessage() {}
 
 func (x *Protect) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[48]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5120,7 +5266,7 @@ func (x *Protect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Protect.ProtoReflect.Descriptor instead.
 func (*Protect) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{48}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Protect) GetVm() string {
@@ -5179,7 +5325,7 @@ type ProtectGuest struct {
 
 func (x *ProtectGuest) Reset() {
 	*x = ProtectGuest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[49]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5191,7 +5337,7 @@ func (x *ProtectGuest) String() string {
 func (*ProtectGuest) ProtoMessage() {}
 
 func (x *ProtectGuest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[49]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5204,7 +5350,7 @@ func (x *ProtectGuest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProtectGuest.ProtoReflect.Descriptor instead.
 func (*ProtectGuest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{49}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ProtectGuest) GetVm() string {
@@ -5263,7 +5409,7 @@ type CreateVM struct {
 
 func (x *CreateVM) Reset() {
 	*x = CreateVM{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[50]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5275,7 +5421,7 @@ func (x *CreateVM) String() string {
 func (*CreateVM) ProtoMessage() {}
 
 func (x *CreateVM) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[50]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5288,7 +5434,7 @@ func (x *CreateVM) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateVM.ProtoReflect.Descriptor instead.
 func (*CreateVM) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{50}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *CreateVM) GetVm() string {
@@ -5386,7 +5532,7 @@ type ChangeDisc struct {
 
 func (x *ChangeDisc) Reset() {
 	*x = ChangeDisc{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[51]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5398,7 +5544,7 @@ func (x *ChangeDisc) String() string {
 func (*ChangeDisc) ProtoMessage() {}
 
 func (x *ChangeDisc) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[51]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5411,7 +5557,7 @@ func (x *ChangeDisc) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeDisc.ProtoReflect.Descriptor instead.
 func (*ChangeDisc) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{51}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ChangeDisc) GetVm() string {
@@ -5439,7 +5585,7 @@ type Reboot struct {
 
 func (x *Reboot) Reset() {
 	*x = Reboot{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[52]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5451,7 +5597,7 @@ func (x *Reboot) String() string {
 func (*Reboot) ProtoMessage() {}
 
 func (x *Reboot) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[52]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5464,7 +5610,7 @@ func (x *Reboot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reboot.ProtoReflect.Descriptor instead.
 func (*Reboot) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{52}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Reboot) GetVm() string {
@@ -5503,7 +5649,7 @@ type Import struct {
 
 func (x *Import) Reset() {
 	*x = Import{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[53]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5515,7 +5661,7 @@ func (x *Import) String() string {
 func (*Import) ProtoMessage() {}
 
 func (x *Import) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[53]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5528,7 +5674,7 @@ func (x *Import) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Import.ProtoReflect.Descriptor instead.
 func (*Import) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{53}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Import) GetVm() string {
@@ -5599,7 +5745,7 @@ type ImportDisk struct {
 
 func (x *ImportDisk) Reset() {
 	*x = ImportDisk{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[54]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5611,7 +5757,7 @@ func (x *ImportDisk) String() string {
 func (*ImportDisk) ProtoMessage() {}
 
 func (x *ImportDisk) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[54]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5624,7 +5770,7 @@ func (x *ImportDisk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportDisk.ProtoReflect.Descriptor instead.
 func (*ImportDisk) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{54}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ImportDisk) GetName() string {
@@ -5660,7 +5806,7 @@ type Staged struct {
 
 func (x *Staged) Reset() {
 	*x = Staged{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[55]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5672,7 +5818,7 @@ func (x *Staged) String() string {
 func (*Staged) ProtoMessage() {}
 
 func (x *Staged) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[55]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5685,7 +5831,7 @@ func (x *Staged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Staged.ProtoReflect.Descriptor instead.
 func (*Staged) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{55}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Staged) GetFolder() string {
@@ -5718,7 +5864,7 @@ type AboutVM struct {
 
 func (x *AboutVM) Reset() {
 	*x = AboutVM{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[56]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5730,7 +5876,7 @@ func (x *AboutVM) String() string {
 func (*AboutVM) ProtoMessage() {}
 
 func (x *AboutVM) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[56]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5743,7 +5889,7 @@ func (x *AboutVM) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AboutVM.ProtoReflect.Descriptor instead.
 func (*AboutVM) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{56}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *AboutVM) GetVm() string {
@@ -5762,7 +5908,7 @@ type AboutMember struct {
 
 func (x *AboutMember) Reset() {
 	*x = AboutMember{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[57]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5774,7 +5920,7 @@ func (x *AboutMember) String() string {
 func (*AboutMember) ProtoMessage() {}
 
 func (x *AboutMember) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[57]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5787,7 +5933,7 @@ func (x *AboutMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AboutMember.ProtoReflect.Descriptor instead.
 func (*AboutMember) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{57}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *AboutMember) GetMember() string {
@@ -5806,7 +5952,7 @@ type Clear struct {
 
 func (x *Clear) Reset() {
 	*x = Clear{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[58]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5818,7 +5964,7 @@ func (x *Clear) String() string {
 func (*Clear) ProtoMessage() {}
 
 func (x *Clear) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[58]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5831,7 +5977,7 @@ func (x *Clear) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Clear.ProtoReflect.Descriptor instead.
 func (*Clear) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{58}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{59}
 }
 
 type DoResponse struct {
@@ -5859,7 +6005,7 @@ type DoResponse struct {
 
 func (x *DoResponse) Reset() {
 	*x = DoResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[59]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5871,7 +6017,7 @@ func (x *DoResponse) String() string {
 func (*DoResponse) ProtoMessage() {}
 
 func (x *DoResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[59]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5884,7 +6030,7 @@ func (x *DoResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DoResponse.ProtoReflect.Descriptor instead.
 func (*DoResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{59}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *DoResponse) GetState() DoResponse_State {
@@ -6002,7 +6148,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[60]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6014,7 +6160,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[60]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6027,7 +6173,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{60}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Event) GetNumber() uint64 {
@@ -6098,7 +6244,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[61]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6110,7 +6256,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[61]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6123,7 +6269,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{61}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *EventsRequest) GetAfter() string {
@@ -6165,7 +6311,7 @@ type EventsResponse struct {
 
 func (x *EventsResponse) Reset() {
 	*x = EventsResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[62]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6177,7 +6323,7 @@ func (x *EventsResponse) String() string {
 func (*EventsResponse) ProtoMessage() {}
 
 func (x *EventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[62]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6190,7 +6336,7 @@ func (x *EventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsResponse.ProtoReflect.Descriptor instead.
 func (*EventsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{62}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *EventsResponse) GetEvents() []*Event {
@@ -6225,7 +6371,7 @@ type WaitRequest struct {
 
 func (x *WaitRequest) Reset() {
 	*x = WaitRequest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[63]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6237,7 +6383,7 @@ func (x *WaitRequest) String() string {
 func (*WaitRequest) ProtoMessage() {}
 
 func (x *WaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[63]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6250,7 +6396,7 @@ func (x *WaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitRequest.ProtoReflect.Descriptor instead.
 func (*WaitRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{63}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *WaitRequest) GetAfter() string {
@@ -6285,7 +6431,7 @@ type WaitResponse struct {
 
 func (x *WaitResponse) Reset() {
 	*x = WaitResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[64]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6297,7 +6443,7 @@ func (x *WaitResponse) String() string {
 func (*WaitResponse) ProtoMessage() {}
 
 func (x *WaitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[64]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6310,7 +6456,7 @@ func (x *WaitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitResponse.ProtoReflect.Descriptor instead.
 func (*WaitResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{64}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *WaitResponse) GetStatus() *StatusResponse {
@@ -6343,7 +6489,7 @@ type Policies_Settings struct {
 
 func (x *Policies_Settings) Reset() {
 	*x = Policies_Settings{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[70]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6355,7 +6501,7 @@ func (x *Policies_Settings) String() string {
 func (*Policies_Settings) ProtoMessage() {}
 
 func (x *Policies_Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[70]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6393,7 +6539,7 @@ type Drill_Interruption struct {
 
 func (x *Drill_Interruption) Reset() {
 	*x = Drill_Interruption{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[75]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6405,7 +6551,7 @@ func (x *Drill_Interruption) String() string {
 func (*Drill_Interruption) ProtoMessage() {}
 
 func (x *Drill_Interruption) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[75]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6469,7 +6615,7 @@ type Backups_Stored struct {
 
 func (x *Backups_Stored) Reset() {
 	*x = Backups_Stored{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[76]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6481,7 +6627,7 @@ func (x *Backups_Stored) String() string {
 func (*Backups_Stored) ProtoMessage() {}
 
 func (x *Backups_Stored) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[76]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6494,7 +6640,7 @@ func (x *Backups_Stored) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backups_Stored.ProtoReflect.Descriptor instead.
 func (*Backups_Stored) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{43, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{44, 0}
 }
 
 func (x *Backups_Stored) GetTime() *timestamppb.Timestamp {
@@ -6603,7 +6749,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\vValuesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x17\n" +
-	"\x15_failure_detection_ms\"\xd8\f\n" +
+	"\x15_failure_detection_ms\"\xa1\r\n" +
 	"\x02VM\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\tR\x05level\x12\x17\n" +
@@ -6649,7 +6795,11 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\brecovery\x18\x1e \x01(\v2\x15.holdfast.v1.RecoveryR\brecovery\x12/\n" +
 	"\abackups\x18\x82\x01 \x01(\v2\x14.holdfast.v1.BackupsR\abackups\x124\n" +
 	"\tmigration\x18d \x01(\v2\x16.holdfast.v1.MigrationR\tmigration\x12%\n" +
-	"\x0econfig_pending\x182 \x01(\bR\rconfigPending\"\xa7\x01\n" +
+	"\x0econfig_pending\x182 \x01(\bR\rconfigPending\x12'\n" +
+	"\x0fpending_changes\x183 \x03(\tR\x0ependingChanges\x12\x1e\n" +
+	"\n" +
+	"restarting\x184 \x01(\bR\n" +
+	"restarting\"\xa7\x01\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tNOT_KNOWN\x10\x01\x12\r\n" +
@@ -6959,7 +7109,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x04SENT\x10\x02\x12\f\n" +
 	"\bNOT_SENT\x10\x03B\x0f\n" +
 	"\r_host_back_msB\x0f\n" +
-	"\r_redundant_ms\"\x98\x03\n" +
+	"\r_redundant_ms\"\x81\x04\n" +
 	"\tConfigure\x12\x0e\n" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x18\n" +
 	"\adiscard\x18\x02 \x01(\bR\adiscard\x12\x16\n" +
@@ -6975,20 +7125,35 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\badd_nics\x18\t \x03(\tR\aaddNics\x12!\n" +
 	"\fremove_disks\x18\n" +
 	" \x03(\tR\vremoveDisks\x121\n" +
-	"\tadd_disks\x18\v \x03(\v2\x14.holdfast.v1.NewDiskR\baddDisksB\r\n" +
+	"\tadd_disks\x18\v \x03(\v2\x14.holdfast.v1.NewDiskR\baddDisks\x121\n" +
+	"\bset_nics\x18\f \x03(\v2\x16.holdfast.v1.NICChangeR\asetNics\x12\x1a\n" +
+	"\brevision\x18\r \x01(\tR\brevision\x12\x18\n" +
+	"\arestart\x18\x0e \x01(\bR\arestartB\r\n" +
 	"\v_memory_mibB\r\n" +
 	"\v_maxmem_mibB\b\n" +
 	"\x06_vcpusB\v\n" +
-	"\t_maxvcpus\"K\n" +
+	"\t_maxvcpus\"g\n" +
+	"\tNICChange\x12\x10\n" +
+	"\x03nic\x18\x01 \x01(\tR\x03nic\x12\x1b\n" +
+	"\x06bridge\x18\x02 \x01(\tH\x00R\x06bridge\x88\x01\x01\x12\x17\n" +
+	"\x04vlan\x18\x03 \x01(\rH\x01R\x04vlan\x88\x01\x01B\t\n" +
+	"\a_bridgeB\a\n" +
+	"\x05_vlan\"K\n" +
 	"\aNewDisk\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x16\n" +
-	"\x06device\x18\x03 \x01(\tR\x06device\"y\n" +
+	"\x06device\x18\x03 \x01(\tR\x06device\"\x99\x02\n" +
 	"\rConfiguration\x12\x18\n" +
 	"\acurrent\x18\x01 \x01(\tR\acurrent\x12\x18\n" +
 	"\apending\x18\x02 \x01(\tR\apending\x12\x18\n" +
 	"\achanges\x18\x03 \x03(\tR\achanges\x12\x1a\n" +
-	"\bredacted\x18\x04 \x01(\bR\bredacted\">\n" +
+	"\bredacted\x18\x04 \x01(\bR\bredacted\x12\x1a\n" +
+	"\brevision\x18\x05 \x01(\tR\brevision\x12\x1d\n" +
+	"\n" +
+	"memory_mib\x18\x06 \x01(\x04R\tmemoryMib\x12\x14\n" +
+	"\x05vcpus\x18\a \x01(\rR\x05vcpus\x12$\n" +
+	"\x04nics\x18\b \x03(\v2\x10.holdfast.v1.NICR\x04nics\x12'\n" +
+	"\x05disks\x18\t \x03(\v2\x11.holdfast.v1.DiskR\x05disks\">\n" +
 	"\bMoveCopy\x12\x0e\n" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x0e\n" +
@@ -7176,7 +7341,7 @@ func file_holdfast_v1_pool_proto_rawDescGZIP() []byte {
 }
 
 var file_holdfast_v1_pool_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
-var file_holdfast_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 77)
+var file_holdfast_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 78)
 var file_holdfast_v1_pool_proto_goTypes = []any{
 	(PowerDownState_Phase)(0),     // 0: holdfast.v1.PowerDownState.Phase
 	(VM_State)(0),                 // 1: holdfast.v1.VM.State
@@ -7225,50 +7390,51 @@ var file_holdfast_v1_pool_proto_goTypes = []any{
 	(*Grow)(nil),                  // 44: holdfast.v1.Grow
 	(*Drill)(nil),                 // 45: holdfast.v1.Drill
 	(*Configure)(nil),             // 46: holdfast.v1.Configure
-	(*NewDisk)(nil),               // 47: holdfast.v1.NewDisk
-	(*Configuration)(nil),         // 48: holdfast.v1.Configuration
-	(*MoveCopy)(nil),              // 49: holdfast.v1.MoveCopy
-	(*ForceStart)(nil),            // 50: holdfast.v1.ForceStart
-	(*KeepCopy)(nil),              // 51: holdfast.v1.KeepCopy
-	(*Backup)(nil),                // 52: holdfast.v1.Backup
-	(*Backups)(nil),               // 53: holdfast.v1.Backups
-	(*Restore)(nil),               // 54: holdfast.v1.Restore
-	(*DiscardCopy)(nil),           // 55: holdfast.v1.DiscardCopy
-	(*Claim)(nil),                 // 56: holdfast.v1.Claim
-	(*Unclaim)(nil),               // 57: holdfast.v1.Unclaim
-	(*Protect)(nil),               // 58: holdfast.v1.Protect
-	(*ProtectGuest)(nil),          // 59: holdfast.v1.ProtectGuest
-	(*CreateVM)(nil),              // 60: holdfast.v1.CreateVM
-	(*ChangeDisc)(nil),            // 61: holdfast.v1.ChangeDisc
-	(*Reboot)(nil),                // 62: holdfast.v1.Reboot
-	(*Import)(nil),                // 63: holdfast.v1.Import
-	(*ImportDisk)(nil),            // 64: holdfast.v1.ImportDisk
-	(*Staged)(nil),                // 65: holdfast.v1.Staged
-	(*AboutVM)(nil),               // 66: holdfast.v1.AboutVM
-	(*AboutMember)(nil),           // 67: holdfast.v1.AboutMember
-	(*Clear)(nil),                 // 68: holdfast.v1.Clear
-	(*DoResponse)(nil),            // 69: holdfast.v1.DoResponse
-	(*Event)(nil),                 // 70: holdfast.v1.Event
-	(*EventsRequest)(nil),         // 71: holdfast.v1.EventsRequest
-	(*EventsResponse)(nil),        // 72: holdfast.v1.EventsResponse
-	(*WaitRequest)(nil),           // 73: holdfast.v1.WaitRequest
-	(*WaitResponse)(nil),          // 74: holdfast.v1.WaitResponse
-	nil,                           // 75: holdfast.v1.PoolSettings.ValuesEntry
-	nil,                           // 76: holdfast.v1.Recovery.BridgesEntry
-	nil,                           // 77: holdfast.v1.BridgeMap.NamesEntry
-	nil,                           // 78: holdfast.v1.Member.AddressesEntry
-	nil,                           // 79: holdfast.v1.Set.PolicyEntry
-	(*Policies_Settings)(nil),     // 80: holdfast.v1.Policies.Settings
-	nil,                           // 81: holdfast.v1.Policies.HostsEntry
-	nil,                           // 82: holdfast.v1.Policies.GroupsEntry
-	nil,                           // 83: holdfast.v1.Policies.VmsEntry
-	nil,                           // 84: holdfast.v1.Policies.Settings.ValuesEntry
-	(*Drill_Interruption)(nil),    // 85: holdfast.v1.Drill.Interruption
-	(*Backups_Stored)(nil),        // 86: holdfast.v1.Backups.Stored
-	(*timestamppb.Timestamp)(nil), // 87: google.protobuf.Timestamp
+	(*NICChange)(nil),             // 47: holdfast.v1.NICChange
+	(*NewDisk)(nil),               // 48: holdfast.v1.NewDisk
+	(*Configuration)(nil),         // 49: holdfast.v1.Configuration
+	(*MoveCopy)(nil),              // 50: holdfast.v1.MoveCopy
+	(*ForceStart)(nil),            // 51: holdfast.v1.ForceStart
+	(*KeepCopy)(nil),              // 52: holdfast.v1.KeepCopy
+	(*Backup)(nil),                // 53: holdfast.v1.Backup
+	(*Backups)(nil),               // 54: holdfast.v1.Backups
+	(*Restore)(nil),               // 55: holdfast.v1.Restore
+	(*DiscardCopy)(nil),           // 56: holdfast.v1.DiscardCopy
+	(*Claim)(nil),                 // 57: holdfast.v1.Claim
+	(*Unclaim)(nil),               // 58: holdfast.v1.Unclaim
+	(*Protect)(nil),               // 59: holdfast.v1.Protect
+	(*ProtectGuest)(nil),          // 60: holdfast.v1.ProtectGuest
+	(*CreateVM)(nil),              // 61: holdfast.v1.CreateVM
+	(*ChangeDisc)(nil),            // 62: holdfast.v1.ChangeDisc
+	(*Reboot)(nil),                // 63: holdfast.v1.Reboot
+	(*Import)(nil),                // 64: holdfast.v1.Import
+	(*ImportDisk)(nil),            // 65: holdfast.v1.ImportDisk
+	(*Staged)(nil),                // 66: holdfast.v1.Staged
+	(*AboutVM)(nil),               // 67: holdfast.v1.AboutVM
+	(*AboutMember)(nil),           // 68: holdfast.v1.AboutMember
+	(*Clear)(nil),                 // 69: holdfast.v1.Clear
+	(*DoResponse)(nil),            // 70: holdfast.v1.DoResponse
+	(*Event)(nil),                 // 71: holdfast.v1.Event
+	(*EventsRequest)(nil),         // 72: holdfast.v1.EventsRequest
+	(*EventsResponse)(nil),        // 73: holdfast.v1.EventsResponse
+	(*WaitRequest)(nil),           // 74: holdfast.v1.WaitRequest
+	(*WaitResponse)(nil),          // 75: holdfast.v1.WaitResponse
+	nil,                           // 76: holdfast.v1.PoolSettings.ValuesEntry
+	nil,                           // 77: holdfast.v1.Recovery.BridgesEntry
+	nil,                           // 78: holdfast.v1.BridgeMap.NamesEntry
+	nil,                           // 79: holdfast.v1.Member.AddressesEntry
+	nil,                           // 80: holdfast.v1.Set.PolicyEntry
+	(*Policies_Settings)(nil),     // 81: holdfast.v1.Policies.Settings
+	nil,                           // 82: holdfast.v1.Policies.HostsEntry
+	nil,                           // 83: holdfast.v1.Policies.GroupsEntry
+	nil,                           // 84: holdfast.v1.Policies.VmsEntry
+	nil,                           // 85: holdfast.v1.Policies.Settings.ValuesEntry
+	(*Drill_Interruption)(nil),    // 86: holdfast.v1.Drill.Interruption
+	(*Backups_Stored)(nil),        // 87: holdfast.v1.Backups.Stored
+	(*timestamppb.Timestamp)(nil), // 88: google.protobuf.Timestamp
 }
 var file_holdfast_v1_pool_proto_depIdxs = []int32{
-	87,  // 0: holdfast.v1.StatusResponse.as_of:type_name -> google.protobuf.Timestamp
+	88,  // 0: holdfast.v1.StatusResponse.as_of:type_name -> google.protobuf.Timestamp
 	22,  // 1: holdfast.v1.StatusResponse.vms:type_name -> holdfast.v1.VM
 	31,  // 2: holdfast.v1.StatusResponse.members:type_name -> holdfast.v1.Member
 	21,  // 3: holdfast.v1.StatusResponse.settings:type_name -> holdfast.v1.PoolSettings
@@ -7278,120 +7444,123 @@ var file_holdfast_v1_pool_proto_depIdxs = []int32{
 	20,  // 7: holdfast.v1.StatusResponse.power_down:type_name -> holdfast.v1.PowerDownState
 	18,  // 8: holdfast.v1.StatusResponse.to_do_items:type_name -> holdfast.v1.ToDo
 	0,   // 9: holdfast.v1.PowerDownState.phase:type_name -> holdfast.v1.PowerDownState.Phase
-	87,  // 10: holdfast.v1.PowerDownState.time:type_name -> google.protobuf.Timestamp
-	75,  // 11: holdfast.v1.PoolSettings.values:type_name -> holdfast.v1.PoolSettings.ValuesEntry
+	88,  // 10: holdfast.v1.PowerDownState.time:type_name -> google.protobuf.Timestamp
+	76,  // 11: holdfast.v1.PoolSettings.values:type_name -> holdfast.v1.PoolSettings.ValuesEntry
 	1,   // 12: holdfast.v1.VM.state:type_name -> holdfast.v1.VM.State
 	29,  // 13: holdfast.v1.VM.disks:type_name -> holdfast.v1.Disk
 	26,  // 14: holdfast.v1.VM.cost:type_name -> holdfast.v1.Cost
 	28,  // 15: holdfast.v1.VM.checkpoints:type_name -> holdfast.v1.Checkpoints
 	30,  // 16: holdfast.v1.VM.nics:type_name -> holdfast.v1.NIC
 	23,  // 17: holdfast.v1.VM.recovery:type_name -> holdfast.v1.Recovery
-	53,  // 18: holdfast.v1.VM.backups:type_name -> holdfast.v1.Backups
+	54,  // 18: holdfast.v1.VM.backups:type_name -> holdfast.v1.Backups
 	27,  // 19: holdfast.v1.VM.migration:type_name -> holdfast.v1.Migration
 	2,   // 20: holdfast.v1.Recovery.state:type_name -> holdfast.v1.Recovery.State
-	87,  // 21: holdfast.v1.Recovery.complete_until:type_name -> google.protobuf.Timestamp
-	76,  // 22: holdfast.v1.Recovery.bridges:type_name -> holdfast.v1.Recovery.BridgesEntry
+	88,  // 21: holdfast.v1.Recovery.complete_until:type_name -> google.protobuf.Timestamp
+	77,  // 22: holdfast.v1.Recovery.bridges:type_name -> holdfast.v1.Recovery.BridgesEntry
 	25,  // 23: holdfast.v1.AddRecovery.bridges:type_name -> holdfast.v1.BridgeMap
-	77,  // 24: holdfast.v1.BridgeMap.names:type_name -> holdfast.v1.BridgeMap.NamesEntry
+	78,  // 24: holdfast.v1.BridgeMap.names:type_name -> holdfast.v1.BridgeMap.NamesEntry
 	3,   // 25: holdfast.v1.Migration.method:type_name -> holdfast.v1.Migration.Method
 	4,   // 26: holdfast.v1.Member.state:type_name -> holdfast.v1.Member.State
 	32,  // 27: holdfast.v1.Member.links:type_name -> holdfast.v1.Link
 	5,   // 28: holdfast.v1.Member.vote:type_name -> holdfast.v1.Member.Vote
-	78,  // 29: holdfast.v1.Member.addresses:type_name -> holdfast.v1.Member.AddressesEntry
-	58,  // 30: holdfast.v1.DoRequest.protect:type_name -> holdfast.v1.Protect
-	66,  // 31: holdfast.v1.DoRequest.start:type_name -> holdfast.v1.AboutVM
-	66,  // 32: holdfast.v1.DoRequest.stop:type_name -> holdfast.v1.AboutVM
-	66,  // 33: holdfast.v1.DoRequest.forget:type_name -> holdfast.v1.AboutVM
+	79,  // 29: holdfast.v1.Member.addresses:type_name -> holdfast.v1.Member.AddressesEntry
+	59,  // 30: holdfast.v1.DoRequest.protect:type_name -> holdfast.v1.Protect
+	67,  // 31: holdfast.v1.DoRequest.start:type_name -> holdfast.v1.AboutVM
+	67,  // 32: holdfast.v1.DoRequest.stop:type_name -> holdfast.v1.AboutVM
+	67,  // 33: holdfast.v1.DoRequest.forget:type_name -> holdfast.v1.AboutVM
 	43,  // 34: holdfast.v1.DoRequest.migrate:type_name -> holdfast.v1.Migrate
-	67,  // 35: holdfast.v1.DoRequest.maintain:type_name -> holdfast.v1.AboutMember
-	67,  // 36: holdfast.v1.DoRequest.resume:type_name -> holdfast.v1.AboutMember
-	68,  // 37: holdfast.v1.DoRequest.clear:type_name -> holdfast.v1.Clear
-	67,  // 38: holdfast.v1.DoRequest.leave:type_name -> holdfast.v1.AboutMember
-	49,  // 39: holdfast.v1.DoRequest.move_copy:type_name -> holdfast.v1.MoveCopy
-	67,  // 40: holdfast.v1.DoRequest.declare_dead:type_name -> holdfast.v1.AboutMember
-	50,  // 41: holdfast.v1.DoRequest.force_start:type_name -> holdfast.v1.ForceStart
-	63,  // 42: holdfast.v1.DoRequest.import_vm:type_name -> holdfast.v1.Import
-	60,  // 43: holdfast.v1.DoRequest.create_vm:type_name -> holdfast.v1.CreateVM
-	61,  // 44: holdfast.v1.DoRequest.change_disc:type_name -> holdfast.v1.ChangeDisc
-	62,  // 45: holdfast.v1.DoRequest.reboot:type_name -> holdfast.v1.Reboot
-	66,  // 46: holdfast.v1.DoRequest.delete_vm:type_name -> holdfast.v1.AboutVM
+	68,  // 35: holdfast.v1.DoRequest.maintain:type_name -> holdfast.v1.AboutMember
+	68,  // 36: holdfast.v1.DoRequest.resume:type_name -> holdfast.v1.AboutMember
+	69,  // 37: holdfast.v1.DoRequest.clear:type_name -> holdfast.v1.Clear
+	68,  // 38: holdfast.v1.DoRequest.leave:type_name -> holdfast.v1.AboutMember
+	50,  // 39: holdfast.v1.DoRequest.move_copy:type_name -> holdfast.v1.MoveCopy
+	68,  // 40: holdfast.v1.DoRequest.declare_dead:type_name -> holdfast.v1.AboutMember
+	51,  // 41: holdfast.v1.DoRequest.force_start:type_name -> holdfast.v1.ForceStart
+	64,  // 42: holdfast.v1.DoRequest.import_vm:type_name -> holdfast.v1.Import
+	61,  // 43: holdfast.v1.DoRequest.create_vm:type_name -> holdfast.v1.CreateVM
+	62,  // 44: holdfast.v1.DoRequest.change_disc:type_name -> holdfast.v1.ChangeDisc
+	63,  // 45: holdfast.v1.DoRequest.reboot:type_name -> holdfast.v1.Reboot
+	67,  // 46: holdfast.v1.DoRequest.delete_vm:type_name -> holdfast.v1.AboutVM
 	44,  // 47: holdfast.v1.DoRequest.grow:type_name -> holdfast.v1.Grow
-	51,  // 48: holdfast.v1.DoRequest.keep_copy:type_name -> holdfast.v1.KeepCopy
-	52,  // 49: holdfast.v1.DoRequest.backup:type_name -> holdfast.v1.Backup
-	54,  // 50: holdfast.v1.DoRequest.restore:type_name -> holdfast.v1.Restore
-	55,  // 51: holdfast.v1.DoRequest.discard_copy:type_name -> holdfast.v1.DiscardCopy
-	56,  // 52: holdfast.v1.DoRequest.claim:type_name -> holdfast.v1.Claim
-	57,  // 53: holdfast.v1.DoRequest.unclaim:type_name -> holdfast.v1.Unclaim
+	52,  // 48: holdfast.v1.DoRequest.keep_copy:type_name -> holdfast.v1.KeepCopy
+	53,  // 49: holdfast.v1.DoRequest.backup:type_name -> holdfast.v1.Backup
+	55,  // 50: holdfast.v1.DoRequest.restore:type_name -> holdfast.v1.Restore
+	56,  // 51: holdfast.v1.DoRequest.discard_copy:type_name -> holdfast.v1.DiscardCopy
+	57,  // 52: holdfast.v1.DoRequest.claim:type_name -> holdfast.v1.Claim
+	58,  // 53: holdfast.v1.DoRequest.unclaim:type_name -> holdfast.v1.Unclaim
 	34,  // 54: holdfast.v1.DoRequest.set:type_name -> holdfast.v1.Set
 	21,  // 55: holdfast.v1.DoRequest.settings:type_name -> holdfast.v1.PoolSettings
 	36,  // 56: holdfast.v1.DoRequest.apart:type_name -> holdfast.v1.Apart
 	39,  // 57: holdfast.v1.DoRequest.apply:type_name -> holdfast.v1.Apply
 	41,  // 58: holdfast.v1.DoRequest.place:type_name -> holdfast.v1.Place
 	24,  // 59: holdfast.v1.DoRequest.add_recovery:type_name -> holdfast.v1.AddRecovery
-	66,  // 60: holdfast.v1.DoRequest.remove_recovery:type_name -> holdfast.v1.AboutVM
-	66,  // 61: holdfast.v1.DoRequest.test_recovery:type_name -> holdfast.v1.AboutVM
-	66,  // 62: holdfast.v1.DoRequest.fail_over:type_name -> holdfast.v1.AboutVM
-	66,  // 63: holdfast.v1.DoRequest.fail_back:type_name -> holdfast.v1.AboutVM
-	66,  // 64: holdfast.v1.DoRequest.show_config:type_name -> holdfast.v1.AboutVM
+	67,  // 60: holdfast.v1.DoRequest.remove_recovery:type_name -> holdfast.v1.AboutVM
+	67,  // 61: holdfast.v1.DoRequest.test_recovery:type_name -> holdfast.v1.AboutVM
+	67,  // 62: holdfast.v1.DoRequest.fail_over:type_name -> holdfast.v1.AboutVM
+	67,  // 63: holdfast.v1.DoRequest.fail_back:type_name -> holdfast.v1.AboutVM
+	67,  // 64: holdfast.v1.DoRequest.show_config:type_name -> holdfast.v1.AboutVM
 	46,  // 65: holdfast.v1.DoRequest.configure:type_name -> holdfast.v1.Configure
-	58,  // 66: holdfast.v1.DoRequest.protect_shared:type_name -> holdfast.v1.Protect
-	59,  // 67: holdfast.v1.DoRequest.protect_guest:type_name -> holdfast.v1.ProtectGuest
+	59,  // 66: holdfast.v1.DoRequest.protect_shared:type_name -> holdfast.v1.Protect
+	60,  // 67: holdfast.v1.DoRequest.protect_guest:type_name -> holdfast.v1.ProtectGuest
 	37,  // 68: holdfast.v1.DoRequest.mute:type_name -> holdfast.v1.Mute
 	19,  // 69: holdfast.v1.DoRequest.power_down:type_name -> holdfast.v1.PowerDown
-	67,  // 70: holdfast.v1.DoRequest.drop_twins:type_name -> holdfast.v1.AboutMember
-	67,  // 71: holdfast.v1.DoRequest.drill:type_name -> holdfast.v1.AboutMember
-	67,  // 72: holdfast.v1.DoRequest.restart_daemon:type_name -> holdfast.v1.AboutMember
-	79,  // 73: holdfast.v1.Set.policy:type_name -> holdfast.v1.Set.PolicyEntry
-	81,  // 74: holdfast.v1.Policies.hosts:type_name -> holdfast.v1.Policies.HostsEntry
-	82,  // 75: holdfast.v1.Policies.groups:type_name -> holdfast.v1.Policies.GroupsEntry
-	83,  // 76: holdfast.v1.Policies.vms:type_name -> holdfast.v1.Policies.VmsEntry
+	68,  // 70: holdfast.v1.DoRequest.drop_twins:type_name -> holdfast.v1.AboutMember
+	68,  // 71: holdfast.v1.DoRequest.drill:type_name -> holdfast.v1.AboutMember
+	68,  // 72: holdfast.v1.DoRequest.restart_daemon:type_name -> holdfast.v1.AboutMember
+	80,  // 73: holdfast.v1.Set.policy:type_name -> holdfast.v1.Set.PolicyEntry
+	82,  // 74: holdfast.v1.Policies.hosts:type_name -> holdfast.v1.Policies.HostsEntry
+	83,  // 75: holdfast.v1.Policies.groups:type_name -> holdfast.v1.Policies.GroupsEntry
+	84,  // 76: holdfast.v1.Policies.vms:type_name -> holdfast.v1.Policies.VmsEntry
 	36,  // 77: holdfast.v1.Policies.apart:type_name -> holdfast.v1.Apart
-	87,  // 78: holdfast.v1.Muted.until:type_name -> google.protobuf.Timestamp
+	88,  // 78: holdfast.v1.Muted.until:type_name -> google.protobuf.Timestamp
 	3,   // 79: holdfast.v1.Migrate.method:type_name -> holdfast.v1.Migration.Method
-	87,  // 80: holdfast.v1.Drill.time:type_name -> google.protobuf.Timestamp
+	88,  // 80: holdfast.v1.Drill.time:type_name -> google.protobuf.Timestamp
 	6,   // 81: holdfast.v1.Drill.state:type_name -> holdfast.v1.Drill.State
-	85,  // 82: holdfast.v1.Drill.vms:type_name -> holdfast.v1.Drill.Interruption
+	86,  // 82: holdfast.v1.Drill.vms:type_name -> holdfast.v1.Drill.Interruption
 	7,   // 83: holdfast.v1.Drill.notification:type_name -> holdfast.v1.Drill.Notification
-	47,  // 84: holdfast.v1.Configure.add_disks:type_name -> holdfast.v1.NewDisk
-	86,  // 85: holdfast.v1.Backups.last:type_name -> holdfast.v1.Backups.Stored
-	87,  // 86: holdfast.v1.Backups.next:type_name -> google.protobuf.Timestamp
-	87,  // 87: holdfast.v1.Backups.verified:type_name -> google.protobuf.Timestamp
-	64,  // 88: holdfast.v1.Import.disks:type_name -> holdfast.v1.ImportDisk
-	8,   // 89: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
-	65,  // 90: holdfast.v1.DoResponse.staged:type_name -> holdfast.v1.Staged
-	40,  // 91: holdfast.v1.DoResponse.policy_plan:type_name -> holdfast.v1.PolicyPlan
-	42,  // 92: holdfast.v1.DoResponse.placement:type_name -> holdfast.v1.Placement
-	48,  // 93: holdfast.v1.DoResponse.config:type_name -> holdfast.v1.Configuration
-	87,  // 94: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
-	9,   // 95: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
-	87,  // 96: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
-	70,  // 97: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
-	17,  // 98: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
-	70,  // 99: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
-	84,  // 100: holdfast.v1.Policies.Settings.values:type_name -> holdfast.v1.Policies.Settings.ValuesEntry
-	80,  // 101: holdfast.v1.Policies.HostsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	80,  // 102: holdfast.v1.Policies.GroupsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	80,  // 103: holdfast.v1.Policies.VmsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	87,  // 104: holdfast.v1.Backups.Stored.time:type_name -> google.protobuf.Timestamp
-	16,  // 105: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
-	33,  // 106: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
-	71,  // 107: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
-	73,  // 108: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
-	14,  // 109: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
-	10,  // 110: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
-	12,  // 111: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
-	17,  // 112: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
-	69,  // 113: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
-	72,  // 114: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
-	74,  // 115: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
-	15,  // 116: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
-	11,  // 117: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
-	13,  // 118: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
-	112, // [112:119] is the sub-list for method output_type
-	105, // [105:112] is the sub-list for method input_type
-	105, // [105:105] is the sub-list for extension type_name
-	105, // [105:105] is the sub-list for extension extendee
-	0,   // [0:105] is the sub-list for field type_name
+	48,  // 84: holdfast.v1.Configure.add_disks:type_name -> holdfast.v1.NewDisk
+	47,  // 85: holdfast.v1.Configure.set_nics:type_name -> holdfast.v1.NICChange
+	30,  // 86: holdfast.v1.Configuration.nics:type_name -> holdfast.v1.NIC
+	29,  // 87: holdfast.v1.Configuration.disks:type_name -> holdfast.v1.Disk
+	87,  // 88: holdfast.v1.Backups.last:type_name -> holdfast.v1.Backups.Stored
+	88,  // 89: holdfast.v1.Backups.next:type_name -> google.protobuf.Timestamp
+	88,  // 90: holdfast.v1.Backups.verified:type_name -> google.protobuf.Timestamp
+	65,  // 91: holdfast.v1.Import.disks:type_name -> holdfast.v1.ImportDisk
+	8,   // 92: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
+	66,  // 93: holdfast.v1.DoResponse.staged:type_name -> holdfast.v1.Staged
+	40,  // 94: holdfast.v1.DoResponse.policy_plan:type_name -> holdfast.v1.PolicyPlan
+	42,  // 95: holdfast.v1.DoResponse.placement:type_name -> holdfast.v1.Placement
+	49,  // 96: holdfast.v1.DoResponse.config:type_name -> holdfast.v1.Configuration
+	88,  // 97: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
+	9,   // 98: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
+	88,  // 99: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
+	71,  // 100: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
+	17,  // 101: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
+	71,  // 102: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
+	85,  // 103: holdfast.v1.Policies.Settings.values:type_name -> holdfast.v1.Policies.Settings.ValuesEntry
+	81,  // 104: holdfast.v1.Policies.HostsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	81,  // 105: holdfast.v1.Policies.GroupsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	81,  // 106: holdfast.v1.Policies.VmsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	88,  // 107: holdfast.v1.Backups.Stored.time:type_name -> google.protobuf.Timestamp
+	16,  // 108: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
+	33,  // 109: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
+	72,  // 110: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
+	74,  // 111: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
+	14,  // 112: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
+	10,  // 113: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
+	12,  // 114: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
+	17,  // 115: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
+	70,  // 116: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
+	73,  // 117: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
+	75,  // 118: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
+	15,  // 119: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
+	11,  // 120: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
+	13,  // 121: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
+	115, // [115:122] is the sub-list for method output_type
+	108, // [108:115] is the sub-list for method input_type
+	108, // [108:108] is the sub-list for extension type_name
+	108, // [108:108] is the sub-list for extension extendee
+	0,   // [0:108] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_pool_proto_init() }
@@ -7454,15 +7623,16 @@ func file_holdfast_v1_pool_proto_init() {
 	file_holdfast_v1_pool_proto_msgTypes[24].OneofWrappers = []any{}
 	file_holdfast_v1_pool_proto_msgTypes[35].OneofWrappers = []any{}
 	file_holdfast_v1_pool_proto_msgTypes[36].OneofWrappers = []any{}
-	file_holdfast_v1_pool_proto_msgTypes[43].OneofWrappers = []any{}
-	file_holdfast_v1_pool_proto_msgTypes[75].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[37].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[44].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[76].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_pool_proto_rawDesc), len(file_holdfast_v1_pool_proto_rawDesc)),
 			NumEnums:      10,
-			NumMessages:   77,
+			NumMessages:   78,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -696,7 +696,7 @@ func (x *HistoryResponse) GetMissing() []string {
 }
 
 // HistoryPoint has the figures of one step. One that was not measured is absent. The first three are those of Cost, which a VM has
-// while it is redundant at level ft. The others are those of Recovery.
+// while it is redundant at level ft. The next two are those of Recovery. The others are measured while it runs, at any level.
 type HistoryPoint struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	Time              *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=time,proto3" json:"time,omitempty"` // the start of the step
@@ -705,8 +705,14 @@ type HistoryPoint struct {
 	AddedLatencyP99Ms *Figure                `protobuf:"bytes,4,opt,name=added_latency_p99_ms,json=addedLatencyP99Ms,proto3" json:"added_latency_p99_ms,omitempty"`
 	RecoveryAgeMs     *Figure                `protobuf:"bytes,5,opt,name=recovery_age_ms,json=recoveryAgeMs,proto3" json:"recovery_age_ms,omitempty"`
 	RecoveryTargetMs  *uint32                `protobuf:"varint,6,opt,name=recovery_target_ms,json=recoveryTargetMs,proto3,oneof" json:"recovery_target_ms,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	CpuPercent        *Figure                `protobuf:"bytes,7,opt,name=cpu_percent,json=cpuPercent,proto3" json:"cpu_percent,omitempty"` // as in VM
+	// Of all its disks and all its NICs, as the guest sees them. Replication is not included.
+	DiskReadBytesPerSecond        *Figure `protobuf:"bytes,8,opt,name=disk_read_bytes_per_second,json=diskReadBytesPerSecond,proto3" json:"disk_read_bytes_per_second,omitempty"`
+	DiskWrittenBytesPerSecond     *Figure `protobuf:"bytes,9,opt,name=disk_written_bytes_per_second,json=diskWrittenBytesPerSecond,proto3" json:"disk_written_bytes_per_second,omitempty"`
+	NetworkReceivedBytesPerSecond *Figure `protobuf:"bytes,10,opt,name=network_received_bytes_per_second,json=networkReceivedBytesPerSecond,proto3" json:"network_received_bytes_per_second,omitempty"`
+	NetworkSentBytesPerSecond     *Figure `protobuf:"bytes,11,opt,name=network_sent_bytes_per_second,json=networkSentBytesPerSecond,proto3" json:"network_sent_bytes_per_second,omitempty"`
+	unknownFields                 protoimpl.UnknownFields
+	sizeCache                     protoimpl.SizeCache
 }
 
 func (x *HistoryPoint) Reset() {
@@ -779,6 +785,41 @@ func (x *HistoryPoint) GetRecoveryTargetMs() uint32 {
 		return *x.RecoveryTargetMs
 	}
 	return 0
+}
+
+func (x *HistoryPoint) GetCpuPercent() *Figure {
+	if x != nil {
+		return x.CpuPercent
+	}
+	return nil
+}
+
+func (x *HistoryPoint) GetDiskReadBytesPerSecond() *Figure {
+	if x != nil {
+		return x.DiskReadBytesPerSecond
+	}
+	return nil
+}
+
+func (x *HistoryPoint) GetDiskWrittenBytesPerSecond() *Figure {
+	if x != nil {
+		return x.DiskWrittenBytesPerSecond
+	}
+	return nil
+}
+
+func (x *HistoryPoint) GetNetworkReceivedBytesPerSecond() *Figure {
+	if x != nil {
+		return x.NetworkReceivedBytesPerSecond
+	}
+	return nil
+}
+
+func (x *HistoryPoint) GetNetworkSentBytesPerSecond() *Figure {
+	if x != nil {
+		return x.NetworkSentBytesPerSecond
+	}
+	return nil
 }
 
 // Figure summarizes the samples of one step. One is taken every 10 seconds, so mean and max are equal in the range HOUR.
@@ -893,14 +934,21 @@ const file_holdfast_v1_watch_proto_rawDesc = "" +
 	"\x03end\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x03end\x12!\n" +
 	"\fstep_seconds\x18\x03 \x01(\rR\vstepSeconds\x121\n" +
 	"\x06points\x18\x04 \x03(\v2\x19.holdfast.v1.HistoryPointR\x06points\x12\x18\n" +
-	"\amissing\x18\x05 \x03(\tR\amissing\"\x81\x03\n" +
+	"\amissing\x18\x05 \x03(\tR\amissing\"\x95\x06\n" +
 	"\fHistoryPoint\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12.\n" +
 	"\bpause_ms\x18\x02 \x01(\v2\x13.holdfast.v1.FigureR\apauseMs\x12D\n" +
 	"\x14added_latency_p50_ms\x18\x03 \x01(\v2\x13.holdfast.v1.FigureR\x11addedLatencyP50Ms\x12D\n" +
 	"\x14added_latency_p99_ms\x18\x04 \x01(\v2\x13.holdfast.v1.FigureR\x11addedLatencyP99Ms\x12;\n" +
 	"\x0frecovery_age_ms\x18\x05 \x01(\v2\x13.holdfast.v1.FigureR\rrecoveryAgeMs\x121\n" +
-	"\x12recovery_target_ms\x18\x06 \x01(\rH\x00R\x10recoveryTargetMs\x88\x01\x01B\x15\n" +
+	"\x12recovery_target_ms\x18\x06 \x01(\rH\x00R\x10recoveryTargetMs\x88\x01\x01\x124\n" +
+	"\vcpu_percent\x18\a \x01(\v2\x13.holdfast.v1.FigureR\n" +
+	"cpuPercent\x12O\n" +
+	"\x1adisk_read_bytes_per_second\x18\b \x01(\v2\x13.holdfast.v1.FigureR\x16diskReadBytesPerSecond\x12U\n" +
+	"\x1ddisk_written_bytes_per_second\x18\t \x01(\v2\x13.holdfast.v1.FigureR\x19diskWrittenBytesPerSecond\x12]\n" +
+	"!network_received_bytes_per_second\x18\n" +
+	" \x01(\v2\x13.holdfast.v1.FigureR\x1dnetworkReceivedBytesPerSecond\x12U\n" +
+	"\x1dnetwork_sent_bytes_per_second\x18\v \x01(\v2\x13.holdfast.v1.FigureR\x19networkSentBytesPerSecondB\x15\n" +
 	"\x13_recovery_target_ms\".\n" +
 	"\x06Figure\x12\x12\n" +
 	"\x04mean\x18\x01 \x01(\x01R\x04mean\x12\x10\n" +
@@ -960,15 +1008,20 @@ var file_holdfast_v1_watch_proto_depIdxs = []int32{
 	11, // 15: holdfast.v1.HistoryPoint.added_latency_p50_ms:type_name -> holdfast.v1.Figure
 	11, // 16: holdfast.v1.HistoryPoint.added_latency_p99_ms:type_name -> holdfast.v1.Figure
 	11, // 17: holdfast.v1.HistoryPoint.recovery_age_ms:type_name -> holdfast.v1.Figure
-	2,  // 18: holdfast.v1.Watch.Poll:input_type -> holdfast.v1.PollRequest
-	8,  // 19: holdfast.v1.Watch.History:input_type -> holdfast.v1.HistoryRequest
-	3,  // 20: holdfast.v1.Watch.Poll:output_type -> holdfast.v1.PollResponse
-	9,  // 21: holdfast.v1.Watch.History:output_type -> holdfast.v1.HistoryResponse
-	20, // [20:22] is the sub-list for method output_type
-	18, // [18:20] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	11, // 18: holdfast.v1.HistoryPoint.cpu_percent:type_name -> holdfast.v1.Figure
+	11, // 19: holdfast.v1.HistoryPoint.disk_read_bytes_per_second:type_name -> holdfast.v1.Figure
+	11, // 20: holdfast.v1.HistoryPoint.disk_written_bytes_per_second:type_name -> holdfast.v1.Figure
+	11, // 21: holdfast.v1.HistoryPoint.network_received_bytes_per_second:type_name -> holdfast.v1.Figure
+	11, // 22: holdfast.v1.HistoryPoint.network_sent_bytes_per_second:type_name -> holdfast.v1.Figure
+	2,  // 23: holdfast.v1.Watch.Poll:input_type -> holdfast.v1.PollRequest
+	8,  // 24: holdfast.v1.Watch.History:input_type -> holdfast.v1.HistoryRequest
+	3,  // 25: holdfast.v1.Watch.Poll:output_type -> holdfast.v1.PollResponse
+	9,  // 26: holdfast.v1.Watch.History:output_type -> holdfast.v1.HistoryResponse
+	25, // [25:27] is the sub-list for method output_type
+	23, // [23:25] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_watch_proto_init() }
