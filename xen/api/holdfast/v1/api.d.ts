@@ -278,6 +278,7 @@ declare namespace API {
   interface InviteRequest {
     role: string;
     name: string;
+    replace: boolean;
   }
   interface InviteResponse {
     token: string;

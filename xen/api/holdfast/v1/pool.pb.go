@@ -756,9 +756,12 @@ func (*GoOnResponse) Descriptor() ([]byte, []int) {
 }
 
 type InviteRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Role          string                 `protobuf:"bytes,1,opt,name=role,proto3" json:"role,omitempty"` // host or witness
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"` // of the new member; empty means its host name
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Role  string                 `protobuf:"bytes,1,opt,name=role,proto3" json:"role,omitempty"` // host or witness
+	Name  string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"` // of the new member; empty means its host name
+	// The machine takes the place of an unreachable host with that name. That host is renamed to NAME-old-NUMBER at once, and stays a
+	// member until it is told to leave.
+	Replace       bool `protobuf:"varint,3,opt,name=replace,proto3" json:"replace,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -805,6 +808,13 @@ func (x *InviteRequest) GetName() string {
 		return x.Name
 	}
 	return ""
+}
+
+func (x *InviteRequest) GetReplace() bool {
+	if x != nil {
+		return x.Replace
+	}
+	return false
 }
 
 type InviteResponse struct {
@@ -6689,10 +6699,11 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x03nth\x18\x03 \x01(\rR\x03nth\"\x0e\n" +
 	"\fHaltResponse\"\r\n" +
 	"\vGoOnRequest\"\x0e\n" +
-	"\fGoOnResponse\"7\n" +
+	"\fGoOnResponse\"Q\n" +
 	"\rInviteRequest\x12\x12\n" +
 	"\x04role\x18\x01 \x01(\tR\x04role\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\"&\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
+	"\areplace\x18\x03 \x01(\bR\areplace\"&\n" +
 	"\x0eInviteResponse\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\"\x0f\n" +
 	"\rStatusRequest\"\xfa\x05\n" +
