@@ -28,6 +28,7 @@ func (o operators) ServeGuestConsole(ctx context.Context, giver api.Giver, vm st
 func (p *parts) services() []api.Service {
 	return []api.Service{
 		p.remote.Service(),
+		p.remote.PasswordService(),
 		api.NewService[holdfastv1connect.AlertsHandler](holdfastv1connect.NewAlertsHandler, notify.Service{Notifier: p.notifier}),
 		api.NewService[holdfastv1connect.DiagnosticsHandler](holdfastv1connect.NewDiagnosticsHandler, p.diagnostics),
 		api.NewService[holdfastv1connect.OperationsHandler](holdfastv1connect.NewOperationsHandler, p.operations),

@@ -3,6 +3,7 @@
 //
 //	invitation ── Redeem ──► bearer credential      hashes in the pool's log; valid at every member
 //	link ──────── LogIn ───► session                signed tickets, each for one member, which records them in its ledger
+//	password ──── LogIn ───► session                hashes and TOTP secrets in the pool's log; hashed outside the loop
 //	session ───── Consoles ► link to another member
 //
 // Requests are checked against a snapshot of this member's copy of the log, so a check needs neither quorum nor the node's loop.
@@ -49,6 +50,7 @@ type Manager struct {
 	changed chan struct{}
 	ledger  ledger
 	active  requests
+	hasher  *hasher
 }
 
 // State is a snapshot of what the member knows. It is never modified.
@@ -62,10 +64,12 @@ type State struct {
 	Self      Member
 	Members   []Member // including Self
 
-	users         users
-	usersRevision uint64
-	heard         model.NodeSet
-	replicas      model.NodeSet // the members that receive the pool's log
+	users             users
+	usersRevision     uint64
+	passwords         passwords
+	passwordsRevision uint64
+	heard             model.NodeSet
+	replicas          model.NodeSet // the members that receive the pool's log
 }
 
 // Ready reports whether the pool has an authority, whose signing key was made since remote access was switched on.
@@ -96,7 +100,7 @@ func endpointKey(id model.NodeID) model.DocumentKey {
 
 // New returns a Manager. It must be called before the node starts.
 func New(cfg Config) *Manager {
-	m := &Manager{cfg: cfg, node: cfg.Node, changed: make(chan struct{}, 1)}
+	m := &Manager{cfg: cfg, node: cfg.Node, changed: make(chan struct{}, 1), hasher: newHasher()}
 	m.state.Store(&State{})
 	m.ledger.open(cfg.State, cfg.Node.Log())
 	m.node.OnNotice(m.notice)
@@ -110,7 +114,7 @@ func (m *Manager) notice(n *model.Notice) {
 		return
 	}
 	switch (model.DocumentKey{Node: n.Node, VM: n.VM, Number: n.Number}) {
-	case settings.Key, usersKey, authorityKey:
+	case settings.Key, usersKey, passwordsKey, authorityKey:
 		m.Wake()
 	case model.DocumentKey{Node: m.node.Self(), Number: node.DocumentMember}: // a new member gets the settings before it is one
 		m.Wake()
@@ -160,10 +164,14 @@ func (m *Manager) snapshot(old *State) *State {
 	s := &State{
 		Remote: settings.Read(n).Remote, Quorum: n.Decides(), Authority: readAuthority(n, old.Authority), replicas: members | n.Voters(),
 		users: old.users, usersRevision: uint64(n.Pool().Document(usersKey).Revision), Self: Member{ID: n.Self(), Name: n.SelfName()},
+		passwords: old.passwords, passwordsRevision: uint64(n.Pool().Document(passwordsKey).Revision),
 	}
 	s.heard, _ = n.Reach()
 	if s.usersRevision != old.usersRevision {
 		s.users = readUsers(n)
+	}
+	if s.passwordsRevision != old.passwordsRevision {
+		s.passwords = readPasswords(n)
 	}
 	if address, err := netip.ParseAddrPort(n.Contacts()[n.Self()].Addresses[model.LinkManagement]); err == nil {
 		s.Management = address.Addr()

@@ -15,6 +15,12 @@ var ErrRevoked = errors.New("the caller's access has ended")
 // ErrAnonymous is the answer to a request without a credential or cookie.
 var ErrAnonymous = fail(connect.CodeUnauthenticated, "You are not logged in. "+newLink)
 
+// ErrCodeRequired is the answer to the right password without a code, for a user with TOTP.
+var ErrCodeRequired = errors.New("a code is required")
+
+// ErrCurrentPassword refuses a change whose author has not given the right password. The session goes on.
+var ErrCurrentPassword = fail(connect.CodePermissionDenied, "Your current password is wrong.")
+
 const newLink = `Get a link with "holdfast console", or ask an administrator for one.`
 
 var (
@@ -22,7 +28,18 @@ var (
 	errLink       = fail(connect.CodeUnauthenticated, "This link was already used, has expired, or is incomplete. "+newLink)
 	errCredential = fail(connect.CodeUnauthenticated, `this log-in was revoked. Ask an administrator for a new token from "holdfast invite user"`)
 	errInvitation = fail(connect.CodeUnauthenticated, `the token was already used or has expired. Ask for a new one from "holdfast invite user"`)
+
+	errPassword     = fail(connect.CodeUnauthenticated, "The user name or the password is wrong.")
+	errCodeUsed     = fail(connect.CodeUnauthenticated, "This code was already used. Wait for the next one.")
+	errTooManyCodes = fail(connect.CodeResourceExhausted, "Too many codes were wrong. Try again in ten minutes, or have your password reset.")
+	errBrowserLink  = fail(connect.CodePermissionDenied,
+		`A link that was made in the console cannot change passwords. Ask its maker to set yours, or use a link from "holdfast console".`)
+	errHashNotLocal = errors.New("a hash is accepted only instead of a password, and only on the local socket")
 )
+
+func errNoUser(name string) error {
+	return fail(connect.CodeNotFound, "there is no user %.80q. To list them: holdfast access list", name)
+}
 
 func fail(code connect.Code, format string, args ...any) error {
 	return connect.NewError(code, fmt.Errorf(format, args...))

@@ -7,8 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"holdfast/engine/model"
 	"holdfast/xen/internal/pool/cluster"
 )
@@ -22,10 +20,11 @@ const (
 
 // revocation asks a member to enforce something now. The log alone would get there too, but nobody would know when.
 type revocation struct {
-	UsersRevision uint64      `json:"usersRevision,omitempty"` // the answer waits until the member has it
-	Sessions      []loggedOut `json:"sessions,omitempty"`
-	Temporary     string      `json:"temporary,omitempty"` // the name of a temporary viewer
-	AllSessions   bool        `json:"allSessions,omitempty"`
+	UsersRevision     uint64      `json:"usersRevision,omitempty"`     // the answer waits until the member has it
+	PasswordsRevision uint64      `json:"passwordsRevision,omitempty"` // likewise; an earlier release ignores it
+	Sessions          []loggedOut `json:"sessions,omitempty"`
+	Temporary         string      `json:"temporary,omitempty"` // the name of a temporary viewer
+	AllSessions       bool        `json:"allSessions,omitempty"`
 }
 
 type revoked struct {
@@ -45,7 +44,7 @@ func (m *Manager) serveRevoke(ctx context.Context, from model.NodeID, r *revocat
 	}
 	for {
 		s, err := m.Refresh()
-		if err != nil || s.usersRevision >= r.UsersRevision {
+		if err != nil || s.usersRevision >= r.UsersRevision && s.passwordsRevision >= r.PasswordsRevision {
 			return result, err
 		}
 		select {
@@ -132,9 +131,10 @@ func (m *Manager) Remove(ctx context.Context, by, name string) (unreached []stri
 	}
 	result, unreached := m.revoke(ctx, r)
 	if !known && !result.Temporary {
-		return nil, fail(connect.CodeNotFound, "there is no user %.80q. To list them: holdfast access list", name)
+		return nil, errNoUser(name)
 	}
 	m.cfg.Events.Action(by, "", "", "%s removed the user %s.", by, name)
+	m.dropUnusedAccounts(ctx)
 	return unreached, nil
 }
 
@@ -150,5 +150,6 @@ func (m *Manager) RemoveAll(ctx context.Context, by string) (unreached []string,
 	}
 	_, unreached = m.revoke(ctx, revocation{UsersRevision: m.State().usersRevision, AllSessions: true})
 	m.cfg.Events.Action(by, "", "", "%s removed all users, and replaced the pool's certificate authority.", by)
+	m.dropUnusedAccounts(ctx)
 	return unreached, nil
 }

@@ -136,11 +136,16 @@ func (m *Manager) LogIn(secret, from string, allow func(api.Giver) error) (cooki
 	if err := m.ledger.admit(t, now, func() error { return allow(api.Giver{Name: t.User, Role: s.roleOf(t)}) }); err != nil {
 		return "", nil, err
 	}
+	return m.beginSession(s, t, "", from)
+}
+
+// beginSession returns the cookie for a ticket that the ledger has admitted. how is for the event, and empty for a link.
+func (m *Manager) beginSession(s *State, t *ticket, how, from string) (cookie string, c *Caller, err error) {
 	t.End = t.SessionEnd
 	if c, err = m.check(&Caller{session: t}); err != nil {
 		return "", nil, err
 	}
-	m.cfg.Events.Action(c.Name, "", "", "%s logged in to the console of %s as %s, from %s.", c.Name, s.Self.Name, c.Granted.Name(), from)
+	m.cfg.Events.Action(c.Name, "", "", "%s logged in to the console of %s as %s%s, from %s.", c.Name, s.Self.Name, c.Granted.Name(), how, from)
 	return t.sign(s.Authority.signingKey, kindSession), c, nil
 }
 

@@ -41,7 +41,7 @@ type users struct {
 // User is a person or program that may use the pool from another machine.
 type User struct {
 	Name string `json:"name"`
-	// ID is random, so that a user who is removed and added again does not get the old sessions back.
+	// ID is random, so that a user who is removed and added again does not get the old sessions back. See also accountKey.
 	ID           string    `json:"id"`
 	Role         string    `json:"role"`
 	AddedBy      string    `json:"by"`

@@ -28,11 +28,16 @@ type limits struct {
 	connections gate // by address
 	anonymous   gate // requests under way without a log-in, by address
 	requests    gate // requests under way, by user
+	hashes      gate // requests that wait for a password's hash, by address
 
 	addressRate, userRate buckets
 	failedLogIns          buckets // by address
 	// logIns counts links too, by user. Each is an event, and a viewer must not be able to push the history out.
 	logIns buckets
+	// wrongCodes is by user. Wrong passwords have no such limit, because a stranger could lock a user out with it.
+	wrongCodes buckets
+	// failureEvents keeps strangers from pushing the history out.
+	failureEvents rate.Sometimes
 }
 
 func newLimits() *limits {
@@ -40,11 +45,14 @@ func newLimits() *limits {
 		connections: gate{total: 256, each: 32},
 		anonymous:   gate{total: 256, each: 64},
 		requests:    gate{total: 256, each: 64},
+		hashes:      gate{total: 128, each: 2},
 
-		addressRate:  buckets{rate: 100, burst: 400},
-		userRate:     buckets{rate: 50, burst: 200},
-		failedLogIns: buckets{rate: rate.Every(6 * time.Second), burst: 10},
-		logIns:       buckets{rate: rate.Every(5 * time.Minute), burst: 30},
+		addressRate:   buckets{rate: 100, burst: 400},
+		userRate:      buckets{rate: 50, burst: 200},
+		failedLogIns:  buckets{rate: rate.Every(6 * time.Second), burst: 10},
+		logIns:        buckets{rate: rate.Every(5 * time.Minute), burst: 30},
+		wrongCodes:    buckets{rate: rate.Every(10 * time.Minute), burst: 5},
+		failureEvents: rate.Sometimes{Interval: time.Hour},
 	}
 }
 

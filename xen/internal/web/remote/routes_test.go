@@ -57,6 +57,13 @@ var routes = map[string]string{
 	"/holdfast.v1.Access/ListUsers":  admins,
 	"/holdfast.v1.Access/RemoveUser": admins,
 
+	"/holdfast.v1.Passwords/LogIn":       everybody,
+	"/holdfast.v1.Passwords/Set":         viewers, // their own; see TestWhoMayChangeAPassword
+	"/holdfast.v1.Passwords/Remove":      admins,
+	"/holdfast.v1.Passwords/NewTOTP":     viewers,
+	"/holdfast.v1.Passwords/ConfirmTOTP": viewers,
+	"/holdfast.v1.Passwords/RemoveTOTP":  viewers,
+
 	"/holdfast.v1.Operations/List":   viewers,
 	"/holdfast.v1.Operations/Wait":   viewers,
 	"/holdfast.v1.Operations/Cancel": operators,
@@ -208,7 +215,9 @@ func check(t *testing.T, columns, foreign []caller, name, want, path string, bod
 
 func TestEveryRoute(t *testing.T) {
 	inPool(t, func(t *testing.T, p *pool) {
+		p.addUser("ward", "viewer")
 		bodies := map[string]func() string{
+			rpc.PasswordsLogInProcedure: func() string { return logInBody("ward", firstPassword, "") },
 			rpc.AccessLogInProcedure: func() string {
 				_, secret, _ := strings.Cut(p.link(p.A, "guest", "viewer").Url, "#login=")
 				return secretBody(secret)

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"net/http"
 	"net/netip"
 	"slices"
 	"strings"
@@ -16,6 +17,7 @@ import (
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/api/holdfast/v1/holdfastv1connect"
+	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/web/access"
 	"holdfast/xen/member"
 )
@@ -56,9 +58,12 @@ func attempt(ctx context.Context, logIn func(*call) error) error {
 	if failures.Tokens() < 1 {
 		return connect.NewError(connect.CodeResourceExhausted, fmt.Errorf("too many log-ins from %s have failed; try again in a minute", c.address))
 	}
-	if err = logIn(c); connect.CodeOf(err) == connect.CodeUnauthenticated {
-		failures.Allow()
+	if err = logIn(c); connect.CodeOf(err) == connect.CodeUnauthenticated || errors.Is(err, access.ErrCurrentPassword) {
+		failures.Reserve() // unlike Allow, it also counts a failure that ran beside the one that took the last token
 		c.cfg.Log.Warn("a log-in failed", "from", c.address)
+		if failures.Tokens() < 1 {
+			c.limits.failureEvents.Do(func() { c.cfg.Events.Say(events.LogInsFailed, "", c.cfg.Access.State().Self.Name, c.address) })
+		}
 	}
 	return err
 }
@@ -77,17 +82,21 @@ func (s service) LogIn(ctx context.Context, r *connect.Request[v1.LogInRequest])
 		if err != nil {
 			return err
 		}
-		// Max-Age, because the browser's clock may differ. The ticket has the time that counts.
-		cookie := c.cookie()
-		cookie.Value, cookie.MaxAge = value, int(s.cfg.Access.State().Session/time.Second)
 		response = connect.NewResponse(s.session(s.cfg.Access.Effective(caller).Giver, caller))
-		response.Header().Set("Set-Cookie", cookie.String())
+		c.setCookie(response.Header(), value)
 		return nil
 	})
 	if err != nil {
 		return answer[v1.Session](nil, err)
 	}
 	return response, nil
+}
+
+// setCookie uses Max-Age, because the browser's clock may differ. The ticket has the time that counts.
+func (c *call) setCookie(header http.Header, value string) {
+	cookie := c.cookie()
+	cookie.Value, cookie.MaxAge = value, int(c.cfg.Access.State().Session/time.Second)
+	header.Set("Set-Cookie", cookie.String())
 }
 
 func (s service) Redeem(ctx context.Context, r *connect.Request[v1.RedeemRequest]) (*connect.Response[v1.RedeemResponse], error) {
@@ -124,11 +133,12 @@ func (s service) WhoAmI(ctx context.Context, _ *connect.Request[v1.WhoAmIRequest
 }
 
 // session describes a caller. caller is nil on the Unix socket.
-func (s service) session(giver api.Giver, caller *access.Caller) *v1.Session {
+func (s *Server) session(giver api.Giver, caller *access.Caller) *v1.Session {
 	state := s.cfg.Access.State()
 	session := &v1.Session{User: giver.Name, Role: giver.Role.Name(), GrantedRole: giver.Role.Name(), Pool: s.cfg.Pool, Member: state.Self.Name}
 	if caller != nil {
 		session.GrantedRole, session.Expires = caller.Granted.Name(), timestamp(caller.Expires())
+		session.HasPassword, session.HasTotp = state.Factors(caller.Name)
 	}
 	for _, m := range state.Members {
 		if m.ID == state.Self.ID || m.URL == "" {
@@ -268,6 +278,7 @@ func (s service) ListUsers(context.Context, *connect.Request[v1.ListUsersRequest
 	response := &v1.ListUsersResponse{Enabled: state.Enabled}
 	for _, u := range state.Users() {
 		user := &v1.User{Name: u.Name, Role: u.Role, AddedBy: u.AddedBy, Added: timestamp(u.Added), Credentials: uint32(len(u.Credentials))}
+		user.HasPassword, user.HasTotp = state.Factors(u.Name)
 		if s.cfg.Access.IsInvited(u) {
 			user.InvitedUntil = timestamp(u.InvitedUntil)
 		}
