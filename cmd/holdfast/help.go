@@ -14,7 +14,7 @@ var jobs = []struct{ title, commands string }{
 	{"Use a VM without its network", "screen serial"},
 	{"Maintain hosts", "maintain resume upgrade power-down clear drill at"},
 	{"Back up and recover", "backup restore cancel recovery fail-back"},
-	{"Set up the pool", "init invite join qualify settings address leave"},
+	{"Set up the pool", "prepare-host init invite join qualify settings address leave"},
 	{"Place VMs by policy", "policies apply apart place"},
 	{"Manage remote access", "login logout access"},
 	{"Last resorts (can lose data)", "declare-dead force-start keep-copy discard-copy claim unclaim"},

@@ -1,0 +1,45 @@
+package hostprep
+
+import (
+	"fmt"
+	"strings"
+
+	"holdfast/cmd/internal/storage"
+	"holdfast/xen/member"
+)
+
+const (
+	copiesFolder = member.StateFolder + "/disks"
+	// mountedFile makes the daemon refuse to use copiesFolder while nothing is mounted there.
+	mountedFile = member.StateFolder + "/copies-mounted"
+	// keptMount is for a file system that has the copies in a subdirectory.
+	keptMount = "/srv/holdfast-kept"
+)
+
+// MountCopies has the file system for copies mounted at each boot. If it is missing, the host boots and the daemon starts without it.
+func (s *System) MountCopies(v storage.Volume) {
+	const options = "noatime,nofail,x-systemd.before=holdfastd.service,x-systemd.before=holdfast-setup.service"
+	s.MakeFolder(copiesFolder)
+	s.WritePrivate(mountedFile, copiesFolder)
+	s.RecordArray(v)
+	if v.Folder == "/" {
+		s.Append("/etc/fstab", fmt.Sprintf("UUID=%s %s %s %s 0 0\n", v.UUID, copiesFolder, v.Type, options))
+		return
+	}
+	s.MakeFolder(keptMount)
+	source := strings.NewReplacer(" ", `\040`, "\t", `\011`, "\n", `\012`, `\`, `\134`).Replace(keptMount + v.Folder)
+	s.Append("/etc/fstab", fmt.Sprintf("UUID=%s %s %s %s 0 0\n%s %s none bind,%[4]s 0 0\n", v.UUID, keptMount, v.Type, options, source, copiesFolder))
+}
+
+// RecordArray adds the array of a volume, if it has one, to mdadm's configuration.
+func (s *System) RecordArray(v storage.Volume) {
+	const file = "/etc/mdadm/mdadm.conf"
+	digits := strings.ReplaceAll(v.Array, "-", "")
+	if len(digits) != 32 {
+		return
+	}
+	uuid := strings.Join([]string{digits[:8], digits[8:16], digits[16:24], digits[24:]}, ":")
+	if !s.sets(uuid, file) {
+		s.Append(file, "ARRAY UUID="+uuid+"\n")
+	}
+}

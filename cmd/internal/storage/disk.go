@@ -1,0 +1,169 @@
+// Package storage finds out what a machine's disks hold, decides what may be erased, and makes Holdfast's partitions.
+//
+//	Survey ──► []Disk ──► NewPlan ──► Plan ──► Apply ──► Layout
+//	reads only            no I/O               writes
+//
+// A system disk has partitions 1 to 3, and may have partition 4. A disk for copies has only partition 4. On two disks, partitions
+// 2 to 4 are members of RAID 1 arrays.
+//
+//	1 holdfast-bios │ 2 holdfast-efi │ 3 holdfast-system │ 4 holdfast-copies
+//
+// All state is on the disks. Partition 4 is called holdfast-new until its file system is complete. From then on it is kept, even if it
+// looks empty or damaged (R11), and the partition table of its disk is never written again.
+package storage
+
+import (
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"unicode"
+)
+
+// The names of Holdfast's partitions in the GPT.
+const (
+	nameBIOS   = "holdfast-bios"
+	nameEFI    = "holdfast-efi"
+	nameSystem = "holdfast-system"
+	nameCopies = "holdfast-copies"
+	nameNew    = "holdfast-new"
+)
+
+// The numbers of Holdfast's partitions.
+const (
+	biosPartition = iota + 1
+	EFIPartition
+	systemPartition
+	copiesPartition
+)
+
+const (
+	// AnswerLabel is the label of a file system with an answer file, in upper or lower case.
+	AnswerLabel = "HF_ANSWERS"
+	// ReceiptFile marks a complete installation. It holds the answer file's value of "reinstall".
+	ReceiptFile = "/etc/holdfast/installed"
+)
+
+// Disk is a drive with what was found on it.
+type Disk struct {
+	Path, Model, Serial string
+	Bytes               int64
+	// Unavailable says why the disk cannot be chosen, if it cannot.
+	Unavailable string
+	// Volumes are its partitions, or the whole disk if it has none. A blank disk has no volumes.
+	Volumes []Volume
+}
+
+// Volume is a partition or an unpartitioned disk. For a member of a RAID 1 array, it describes the array's contents.
+type Volume struct {
+	Path              string
+	Number            int    // 0 for a whole disk
+	Name              string // of the partition
+	Type, Label, UUID string // as blkid reports them
+	Array             string // the UUID of the RAID 1 array, if it is in one
+
+	// Folder is the directory for copies within the file system, or "" if it has none.
+	Folder string
+	// VMs are those that have data here.
+	VMs []string
+	// Doubt says why it may have data of VMs although none was found.
+	Doubt string
+	// Installed means that it has a complete installation or a member of a pool. Receipt is the content of its ReceiptFile.
+	Installed bool
+	Receipt   string
+
+	claims []claim // of the system on it
+}
+
+// Name returns the kernel's name of the disk, such as sda.
+func (d Disk) Name() string { return filepath.Base(d.Path) }
+
+// Blank reports whether nothing was found on the disk.
+func (d Disk) Blank() bool { return len(d.Volumes) == 0 }
+
+// HasSystem reports whether the disk has the partitions of a system disk.
+func (d Disk) HasSystem() bool {
+	for i, name := range []string{nameBIOS, nameEFI, nameSystem} {
+		if i >= len(d.Volumes) || d.Volumes[i].Name != name || d.Volumes[i].Number != i+1 {
+			return false
+		}
+	}
+	return true
+}
+
+// String identifies the disk for a person.
+func (d Disk) String() string {
+	parts := []string{fmt.Sprintf("%.1f GiB", float64(d.Bytes)/gib)}
+	if d.Model != "" {
+		parts = append(parts, d.Model)
+	}
+	if d.Serial != "" {
+		parts = append(parts, "serial "+d.Serial)
+	}
+	return fmt.Sprintf("%s (%s)", d.Name(), printable(strings.Join(parts, ", ")))
+}
+
+// Contents describes what is on the disk.
+func (d Disk) Contents() string {
+	if d.Blank() {
+		return "blank"
+	}
+	return describe(d.Volumes)
+}
+
+func (d Disk) partition(number int) string {
+	if last := d.Path[len(d.Path)-1]; last >= '0' && last <= '9' {
+		return fmt.Sprintf("%sp%d", d.Path, number)
+	}
+	return fmt.Sprintf("%s%d", d.Path, number)
+}
+
+// protected reports whether the volume is erased only if its disk is in Choice.Destroy.
+func (v Volume) protected() bool { return v.Folder != "" || len(v.VMs) > 0 || v.Doubt != "" }
+
+// replaceable reports whether the installer made the volume for something other than the data of VMs.
+func (v Volume) replaceable() bool {
+	return slices.Contains([]string{nameBIOS, nameEFI, nameSystem, nameNew}, v.Name)
+}
+
+func (v Volume) describe() string {
+	text := v.Type
+	switch {
+	case len(v.VMs) > 0:
+		return "Holdfast's copies of " + strings.Join(v.VMs, ", ")
+	case v.Folder != "":
+		text = "Holdfast's file system for copies"
+	case v.Installed:
+		text = "a Holdfast system"
+	case v.Name == nameBIOS || v.Name == nameEFI:
+		text = "a boot loader's partition"
+	case v.replaceable():
+		text = "an incomplete installation"
+	case v.Type == "":
+		text = "unknown data"
+	case v.Label != "":
+		text += ` "` + v.Label + `"`
+	}
+	if v.Doubt != "" {
+		text += " (" + v.Doubt + ")"
+	}
+	return text
+}
+
+func describe(volumes []Volume) string {
+	var parts []string
+	for _, v := range volumes {
+		parts = append(parts, v.describe())
+	}
+	return printable(strings.Join(slices.Compact(parts), "; "))
+}
+
+// printable keeps a label from controlling the terminal on which the operator confirms.
+func printable(text string) string {
+	return strings.Map(func(r rune) rune {
+		if unicode.IsGraphic(r) {
+			return r
+		}
+		return '?'
+	}, text)
+}

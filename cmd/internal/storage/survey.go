@@ -1,0 +1,209 @@
+package storage
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"holdfast/cmd/internal/program"
+)
+
+// blockDevice is a node of lsblk's tree.
+type blockDevice struct {
+	Path, Type, Model, Serial, Mountpoint string
+	Size                                  int64
+	ReadOnly                              bool `json:"ro"`
+	Children                              []blockDevice
+}
+
+func listDevices(run program.Runner, args ...string) ([]blockDevice, error) {
+	options := []string{"--json", "--bytes", "--output", "NAME,PATH,TYPE,MODEL,SERIAL,MOUNTPOINT,SIZE,RO"}
+	output, err := run("", "lsblk", append(options, args...)...)
+	if err != nil {
+		return nil, err
+	}
+	var list struct{ BlockDevices []blockDevice }
+	if err := json.Unmarshal([]byte(output), &list); err != nil {
+		return nil, fmt.Errorf("read the output of lsblk: %w", err)
+	}
+	return list.BlockDevices, nil
+}
+
+func (b blockDevice) mounted() bool {
+	return b.Mountpoint != "" || slices.ContainsFunc(b.Children, blockDevice.mounted)
+}
+
+// Drives returns the paths of this machine's disks and optical drives.
+func Drives(run program.Runner) ([]string, error) {
+	settle(run)
+	devices, err := listDevices(run, "--nodeps", "--exclude", "1,2,7") // RAM disks, floppy drives and loop devices
+	var paths []string
+	for _, b := range devices {
+		if b.Size > 0 {
+			paths = append(paths, b.Path)
+		}
+	}
+	return paths, err
+}
+
+// Survey inspects the drives at some paths. It writes to none of them.
+func Survey(run program.Runner, paths []string) ([]Disk, error) {
+	if len(paths) == 0 {
+		return nil, errors.New("no disk was found. Check the settings of the storage controller")
+	}
+	devices, err := listDevices(run, append([]string{"--"}, paths...)...)
+	if err != nil {
+		return nil, err
+	}
+	var disks []Disk
+	for _, b := range devices {
+		disks = append(disks, surveyDisk(run, b))
+	}
+	protectRelated(disks)
+	return disks, nil
+}
+
+func surveyDisk(run program.Runner, b blockDevice) Disk {
+	d := Disk{Path: b.Path, Model: strings.TrimSpace(b.Model), Serial: strings.TrimSpace(b.Serial), Bytes: b.Size}
+	if b.mounted() {
+		d.Unavailable = "it is in use"
+		return d
+	}
+	zeros, err := endsAreZero(d)
+	if err != nil && b.Type != "rom" { // the last sectors of a disc are often unreadable
+		d.Unavailable = "it cannot be read"
+		return d
+	}
+	if !zeros {
+		d.Volumes = surveyVolumes(run, b)
+	}
+	switch {
+	case slices.ContainsFunc(d.Volumes, Volume.HasAnswers):
+		d.Unavailable = "it has the answer file"
+	case b.Type == "rom" || slices.ContainsFunc(d.Volumes, func(v Volume) bool { return v.Type == "iso9660" && v.Number == 0 }):
+		d.Unavailable = "it is an installation medium"
+	case b.ReadOnly:
+		d.Unavailable = "it is read-only"
+	case b.Type != "disk" && b.Type != "loop":
+		d.Unavailable = "it is not a whole disk"
+	}
+	return d
+}
+
+// HasAnswers reports whether the volume has the label AnswerLabel.
+func (v Volume) HasAnswers() bool { return strings.EqualFold(v.Label, AnswerLabel) }
+
+// endsAreZero looks at the first and the last MiB, where partition tables, file systems and RAID have their signatures.
+func endsAreZero(d Disk) (bool, error) {
+	length := min(mib, d.Bytes)
+	for _, offset := range []int64{0, d.Bytes - length} {
+		data, err := readAt(d.Path, offset, length)
+		if err != nil {
+			return false, err
+		}
+		data = bytes.TrimPrefix(data, []byte(bootNextDevice))
+		if bytes.Count(data, []byte{0}) != len(data) {
+			return false, nil
+		}
+	}
+	return true, nil
+}
+
+func readAt(path string, offset, length int64) ([]byte, error) {
+	file, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	data := make([]byte, length)
+	_, err = file.ReadAt(data, offset)
+	return data, err
+}
+
+func surveyVolumes(run program.Runner, b blockDevice) (volumes []Volume) {
+	for _, child := range b.Children {
+		if child.Type == "part" {
+			volumes = append(volumes, surveyVolume(run, child.Path))
+		}
+	}
+	if whole := surveyVolume(run, b.Path); whole.Type != "" || len(volumes) == 0 {
+		volumes = append(volumes, whole)
+	}
+	slices.SortFunc(volumes, func(a, b Volume) int { return cmp.Compare(a.Number, b.Number) })
+	return volumes
+}
+
+// harmlessTypes cannot be the directory for copies, and contain no other volumes.
+var harmlessTypes = []string{"", "vfat", "exfat", "ntfs", "swap", "iso9660", "udf"}
+
+func surveyVolume(run program.Runner, path string) Volume {
+	tags, err := probe(run, path, 0)
+	v := Volume{Path: path, Name: tags["PART_ENTRY_NAME"]}
+	v.Number, _ = strconv.Atoi(tags["PART_ENTRY_NUMBER"])
+	offset, mirrored := mirrorOffset(path)
+	if mirrored && tags["TYPE"] == "linux_raid_member" {
+		v.Array = tags["UUID"]
+		tags, err = probe(run, path, offset)
+	} else {
+		offset = 0
+	}
+	v.Type, v.Label, v.UUID = tags["TYPE"], tags["LABEL"], tags["UUID"]
+	if v.Name == nameCopies {
+		v.Folder = "/"
+	}
+	_, searchable := noReplay[v.Type]
+	if searchable {
+		err = v.view(run, offset, v.search)
+	}
+	switch {
+	case v.replaceable(): // an interrupted installation leaves these in any state
+	case err != nil, v.Name == nameCopies && !searchable:
+		v.Doubt = "cannot be read, and may hold disks of VMs"
+	case !searchable && (v.Array != "" || !slices.Contains(harmlessTypes, v.Type)):
+		v.Doubt = "may hold disks of VMs"
+	}
+	return v
+}
+
+var escapedCharacter = regexp.MustCompile(`\\(.)`)
+
+// probe returns blkid's tags for the data at an offset of a device.
+func probe(run program.Runner, path string, offset int64) (map[string]string, error) {
+	const nothingFound = 2
+	output, err := run("", "blkid", "--probe", "--output", "export", "--offset", fmt.Sprint(offset), path)
+	if exit, is := errors.AsType[*exec.ExitError](err); is && exit.ExitCode() == nothingFound {
+		return nil, nil
+	}
+	tags := map[string]string{}
+	for line := range strings.SplitSeq(output, "\n") {
+		key, value, _ := strings.Cut(line, "=")
+		tags[key] = escapedCharacter.ReplaceAllString(value, "$1")
+	}
+	return tags, err
+}
+
+// These describe version 1.2 of struct mdp_superblock_1, in Linux's raid/md_p.h.
+const (
+	mdSuperblockAt = 4096
+	mdMagic        = 0xa92b4efc
+	mdLevelAt      = 72
+	mdDataOffsetAt = 128
+)
+
+// mirrorOffset returns where the data begins in a member of a RAID 1 array. Assembling the array to read it would write to it.
+func mirrorOffset(path string) (offset int64, found bool) {
+	block, err := readAt(path, mdSuperblockAt, 256)
+	if err != nil || binary.LittleEndian.Uint32(block) != mdMagic || binary.LittleEndian.Uint32(block[mdLevelAt:]) != 1 {
+		return 0, false
+	}
+	return int64(binary.LittleEndian.Uint64(block[mdDataOffsetAt:])) * 512, true
+}
