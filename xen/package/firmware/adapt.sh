@@ -1,0 +1,56 @@
+#!/bin/sh
+# Makes Holdfast's changes to the platform OvmfXen. It runs in the root of EDK II's source tree.
+set -eu
+
+# edit SCRIPT FILE… runs sed, and fails if that changes nothing, as it would with a source that differs from what is expected here.
+edit() {
+	script=$1
+	shift
+	for file; do
+		sed -i.before "$script" "$file"
+		if cmp -s "$file.before" "$file"; then
+			echo "make firmware: '$script' does not apply to $file; update $0" >&2
+			exit 1
+		fi
+	done
+}
+
+# remove MODULE… leaves modules out of the firmware.
+remove() {
+	for module; do
+		edit "/\/$module.inf *{/,/}/d; /\/$module.inf/d" $platform.dsc $platform.fdf
+	done
+}
+
+platform=OvmfPkg/OvmfXen
+manager=OvmfPkg/Library/PlatformBootManagerLib
+
+# Find the boot loaders on the disks.
+cp "$(dirname "$0")/BootLoaders.c" $manager
+edit 's/^\[Sources\]/&\n  BootLoaders.c/' $manager/PlatformBootManagerLib.inf
+edit 's/^\[LibraryClasses\]/&\n  FileHandleLib/' $manager/PlatformBootManagerLib.inf
+edit 's/^#include "BdsPlatform.h"/&\nVOID AddInstalledBootLoaders (VOID);/' $manager/BdsPlatform.c
+edit 's/SetBootOrderFromQemu ();/AddInstalledBootLoaders ();/' $manager/BdsPlatform.c
+
+# Never write to a guest's disk. OVMF would rewrite a file NvVars at every boot, on a FAT that a power cut can corrupt.
+edit '/PlatformBdsRestoreNvVarsFromHardDisk ();/d' $manager/BdsPlatform.c
+
+# Use only emulated devices, as SeaBIOS does. The PV drivers cannot reconnect, so a migration or failover would hang a boot loader.
+remove XenIoPvhDxe XenIoPciDxe XenBusDxe XenPvBlkDxe SerialDxe
+
+# Read the emulated clock. OvmfXen's own always returns the same second of 2015.
+clock=PcatRealTimeClockRuntimeDxe
+edit "s,EmbeddedPkg/RealTimeClockRuntimeDxe/.*inf,PcAtChipsetPkg/$clock/$clock.inf," $platform.dsc $platform.fdf
+
+# Measure delays with the ACPI timer. The library for the APIC timer calls boot services, which is not allowed at run time or at a high
+# task priority: https://github.com/tianocore/edk2/issues/10374
+edit 's,^\[LibraryClasses.common.DXE_\(RUNTIME_\)\?DRIVER\],&\n  TimerLib|OvmfPkg/Library/AcpiTimerLib/DxeAcpiTimerLib.inf,' $platform.dsc
+
+# An HVM guest has one PCI root bus. A search for 255 more asks the device model 8,000 times at every boot.
+edit 's/PrimaryBus <= PCI_MAX_BUS/PrimaryBus == 0/' OvmfPkg/Library/PciHostBridgeLibScan/ScanForRootBridges.c
+
+# These serve the network stack, which is not built because it has no driver for the emulated NICs.
+remove Hash2DxeCrypto RngDxe
+
+# No interrupt handler changes CR8, and writing it back crashes the QEMU 7.2 that emulates the lab's hosts.
+edit '/mov  *cr8, rax/d' UefiCpuPkg/Library/CpuExceptionHandlerLib/X64/ExceptionHandlerAsm.nasm
