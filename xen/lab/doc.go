@@ -60,10 +60,8 @@
 // domains. With --avx, the lab adds the missing intercept of XSETBV to Debian 12's source of QEMU and compiles it, which needs "make
 // lab-avx-deps" and about ten minutes.
 //
-// The UEFI test needs mtools, and in HOLDFAST_OVMF the path of OVMF.fd from Debian 11, because Debian 12's does not run on Xen. It also
-// needs a patch to the QEMU that emulates the hosts. OVMF writes CR8 in its interrupt handler. If an interrupt is pending at that
-// moment, QEMU 7.2 calls tcg_handle_interrupt without its global lock, and an assertion kills the host. Remove that assertion, and make
-// the update after it atomic.
+// The UEFI tests need "make firmware", mtools, sfdisk and xorriso. Other builds of OVMF write CR8 in their interrupt handler, which
+// fails an assertion in QEMU 7.2 if an interrupt is pending, and so kills the host.
 //
 // # Tests of checkpoints
 //
