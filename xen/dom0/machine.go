@@ -40,6 +40,7 @@ func (h *Dom0) Machine(ctx context.Context) (hypervisor.Machine, error) {
 	}
 	m := describe(said, string(settings))
 	m.DeviceModel = h.model.version(ctx, models)
+	m.UEFI = usesPackagedFirmware()
 	err = h.describeProcessor(&m.Release, said["cpu_mhz"])
 	return m, err
 }

@@ -21,6 +21,9 @@ func (h *Dom0) Prepare(ctx context.Context, definition hypervisor.Definition) er
 	if err != nil {
 		return err
 	}
+	if err := lacksFirmware(c, defaultFirmware()); err != nil {
+		return err
+	}
 	if err := lacks(c, networkDevices); err != nil || len(c["vif"]) == 0 {
 		return err
 	}

@@ -132,6 +132,8 @@ type Machine struct {
 	Unsupported string `json:"unsupported,omitempty"`
 	// DiskProperties means that its daemon honours the properties of disks. Earlier releases do not.
 	DiskProperties bool `json:"diskProperties,omitempty"`
+	// UEFI means that its UEFI guests get the firmware of the package holdfast-firmware, which needs no stored boot entries.
+	UEFI bool `json:"uefi,omitempty"`
 }
 
 // Role is what a domain is for.

@@ -57,6 +57,17 @@ func expand(prefix string, names ...string) string {
 // HVM reports whether the guest has a device model.
 func (c Config) HVM() bool { return c.Type() == TypeHVM }
 
+// UEFI reports whether the guest is an HVM guest that boots with OVMF. The setting firmware overrides bios if it names an implementation.
+func (c Config) UEFI() bool {
+	switch strings.ToLower(c.Text("firmware")) {
+	case "uefi", "ovmf":
+		return c.HVM()
+	case "seabios", "rombios":
+		return false
+	}
+	return c.HVM() && strings.EqualFold(c.Text("bios"), "ovmf")
+}
+
 // StubDomain reports whether the guest's device model runs in a domain of its own.
 func (c Config) StubDomain() bool {
 	return c.HVM() && c.Bool("device_model_stubdomain_override", false)

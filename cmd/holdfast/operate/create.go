@@ -17,6 +17,7 @@ func createCommand(t Terminal) *cobra.Command {
 	vm := &v1.CreateVM{}
 	var memory string
 	var disks []string
+	var vlans []uint
 	cmd := &cobra.Command{
 		Use: "create VM --disk SIZE", Short: "Create a protected VM with empty disks, and boot it from a disc",
 		Long: `Creates an HVM guest with empty mirrored disks, a NIC and a CD drive, and waits until it is protected. It boots from
@@ -36,6 +37,9 @@ Both of its hosts need the ISO image at the same path.`,
 			if vm.Iso, err = o.discPath(vm.Iso); err != nil {
 				return err
 			}
+			for _, id := range vlans {
+				vm.Vlans = append(vm.Vlans, uint32(min(id, math.MaxUint32)))
+			}
 			vm.Vm = args[0]
 			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_CreateVm{CreateVm: vm}})
 		},
@@ -49,6 +53,9 @@ Both of its hosts need the ISO image at the same path.`,
 	flags.StringVar(&vm.Level, "level", "ha", "restart, ha, ft or none")
 	flags.StringVar(&vm.Os, "os", "linux", "linux or windows")
 	flags.StringSliceVar(&vm.Bridges, "bridge", nil, "a list with the bridge of each NIC (default: one NIC on the host's default bridge)")
+	flags.UintSliceVar(&vlans, "vlan", nil, "a list with the VLAN of each NIC, or 0 for none")
+	flags.Lookup("vlan").DefValue = "" // or the help would show an empty list
+	flags.StringVar(&vm.Firmware, "firmware", "", "bios or uefi (default: uefi for Windows or a first disk over 2 TiB, if its hosts have it)")
 	flags.StringVar(&vm.On, "on", "", "the host that runs it (default: the member that is asked)")
 	flags.StringVar(&vm.Second, "second", "", "the host for its second copy (default: the pool chooses)")
 	return cmd

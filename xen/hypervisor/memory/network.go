@@ -44,7 +44,7 @@ type questions struct{ before, since []func(uint64) }
 // NewHost adds a host.
 func (n *Network) NewHost() *Host {
 	h := &Host{network: n, domains: map[string]*Domain{}, boots: map[string]string{}, remembered: map[model.VMID]remembered{}}
-	h.machine = hypervisor.Machine{Release: hypervisor.Release{Xen: "4.17.5", DeviceModel: "7.2.9"}, Free: 1 << 30}
+	h.machine = hypervisor.Machine{Release: hypervisor.Release{Xen: "4.17.5", DeviceModel: "7.2.9"}, Free: 1 << 30, UEFI: true}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.hosts = append(n.hosts, h)

@@ -196,9 +196,9 @@ const emulatedDisks = 4
 // BootWarnings returns sentences about what may keep the guest from working on Xen, with a configuration from Config.
 func (vm *VM) BootWarnings(config string) (warnings []string) {
 	c, _ := xlcfg.Parse(config) // the daemon reports a mistake
-	if c.HVM() && c.Text("bios") == "ovmf" {
-		warnings = append(warnings, "The VM boots with UEFI. Both hosts need OVMF for Xen. Its UEFI variables are not imported, "+
-			`so there is no Secure Boot, and its boot loader must be at \EFI\BOOT\BOOTX64.EFI.`)
+	if c.UEFI() {
+		warnings = append(warnings, "The VM boots with UEFI. Its UEFI variables are not imported, and there is no Secure Boot or TPM. "+
+			`On a host without the package holdfast-firmware, its boot loader must be at \EFI\BOOT\BOOTX64.EFI.`)
 	}
 	if vm.Windows {
 		warnings = append(warnings, "The VM runs Windows, and gets other disk and network devices than it had. Windows may then fail to boot, "+

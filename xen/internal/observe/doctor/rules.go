@@ -25,6 +25,7 @@ var checks = []struct {
 	{"write-cache", checkWriteCaches},
 	{"free-space", checkFreeSpace},
 	{"versions", checkVersions},
+	{"uefi", checkUEFI},
 	{"clocks", checkClocks},
 	{"output-lease", checkOutputLease},
 	{"notifications", checkNotifications},

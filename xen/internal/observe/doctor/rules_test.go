@@ -42,7 +42,7 @@ func healthyMember(name, role string, peers ...string) *member {
 		}
 	}
 	if role == "host" {
-		m.machine, m.capacityMiB = &hypervisor.Machine{Release: hypervisor.Release{Xen: "4.17.3", DeviceModel: "7.2.1"}}, 8192
+		m.machine, m.capacityMiB = &hypervisor.Machine{Release: hypervisor.Release{Xen: "4.17.3", DeviceModel: "7.2.1"}, UEFI: true}, 8192
 		m.facts.Qualification = Qualification{Results: Results{Last: &Result{Passed: true}}}
 		m.facts.Physical = new(true)
 		m.facts.Memory = memory{Total: 4 << 30, Available: 3 << 30, Budget: 1 << 30}
@@ -180,7 +180,7 @@ func TestRulesForMemory(t *testing.T) {
 		{"the budget does not fit", func(p plant) { p.b.facts.Memory.Available = 900 << 20 }, "WARNING dom0-memory b", ""},
 		{"nothing needs the budget", func(p plant) { p.b.facts.Memory.Available, p.vms[0].level = 900<<20, "ha" }, "ADVICE dom0-memory b", ""},
 		{"the budget is in use", func(p plant) { p.b.facts.Memory.Available, p.b.facts.Memory.BudgetUsed = 900<<20, 500<<20 }, "", ""},
-		{"xl fails", func(p plant) { p.b.machine, p.b.capacityMiB = nil, 0 }, "NOT_CHECKED dom0-memory b; NOT_CHECKED capacity b; NOT_CHECKED versions b", "xl info"},
+		{"xl fails", func(p plant) { p.b.machine, p.b.capacityMiB = nil, 0 }, "NOT_CHECKED dom0-memory b; NOT_CHECKED capacity b; NOT_CHECKED versions b; NOT_CHECKED uefi b", "xl info"},
 		{"just enough for both VMs", func(p plant) { p.b.capacityMiB = 6144 }, "", ""},
 		{"not enough", func(p plant) { p.b.capacityMiB = 6143 }, "CRITICAL capacity b", "xl list"},
 		{"level none does not fail over", func(p plant) { p.b.capacityMiB, p.vms[0].level = 2048, "none" }, "", ""},

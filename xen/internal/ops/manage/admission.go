@@ -44,10 +44,15 @@ func (m *admission) survey(ctx context.Context, vm, config string) (survey, erro
 	if err != nil {
 		return nil, err
 	}
-	s := survey{}
 	if config = cmp.Or(stored, config); config == "" || len(config) > model.MaxDocument { // there can be no such VM, and the planner says so
-		return s, nil
+		return survey{}, nil
 	}
+	return m.askHosts(ctx, config)
+}
+
+// askHosts asks the hosts about a guest with a configuration, or only about themselves. It must not be called in the loop.
+func (m *admission) askHosts(ctx context.Context, config string) (survey, error) {
+	s := survey{}
 	for range surveyAttempts {
 		maps.Copy(s, m.cfg.Inventory.Machines(ctx, config))
 		heard, err := inLoop(m.node, func() model.NodeSet { return m.node.Pool().Members().Hosts & m.heard() })

@@ -16,13 +16,19 @@ import (
 
 func hostOfNewVM(r request) string { return r.GetCreateVm().GetOn() }
 
+func hasVLAN(asked *v1.CreateVM) bool { return cmp.Or(asked.GetVlans()...) != 0 }
+
 func (m *importCommands) inspectCreate(ctx context.Context, r request) (planner, error) {
 	asked := r.GetCreateVm()
 	vm := &newVM{Import: &v1.Import{Vm: asked.Vm, Level: asked.Level, Second: asked.Second}}
 	if err := m.locateImport(vm); err != nil {
 		return failing(err), nil
 	}
-	if err := m.compose(vm, asked); err != nil {
+	firmware, err := m.chooseFirmware(ctx, asked)
+	if err != nil {
+		return nil, err
+	}
+	if err := m.compose(vm, firmware, asked); err != nil {
 		return func(request) (*plan, error) { return nil, m.invalid(err) }, nil
 	}
 	hosts, err := inLoop(m.node, func() model.NodeSet { return m.node.Pool().Members().Hosts & m.heard() })
@@ -38,15 +44,15 @@ func (m *importCommands) inspectCreate(ctx context.Context, r request) (planner,
 		if why := objections[m.node.Self()]; why != "" { // the survey may lack this host
 			return nil, m.refuseDisc(m.node.Self(), why)
 		}
-		return m.planCreate(r, vm)
+		return m.planCreate(r, vm, firmware, asked)
 	})
 }
 
 // compose gives a new VM the configuration and the disks that a command asks for.
-func (m *importCommands) compose(vm *newVM, asked *v1.CreateVM) (err error) {
+func (m *importCommands) compose(vm *newVM, firmware string, asked *v1.CreateVM) (err error) {
 	t := guestconfig.Template{
 		Name: asked.Vm, OS: cmp.Or(asked.Os, "linux"), MemoryMiB: uint64(asked.MemoryMib), VCPUs: uint64(max(1, asked.Vcpus)),
-		Disc: asked.Iso, Bridges: asked.Bridges,
+		Disc: asked.Iso, Bridges: asked.Bridges, VLANs: asked.Vlans, Firmware: firmware,
 	}
 	if len(t.Bridges) == 0 {
 		t.Bridges = []string{""}
@@ -60,7 +66,14 @@ func (m *importCommands) compose(vm *newVM, asked *v1.CreateVM) (err error) {
 	return err
 }
 
-func (m *importCommands) planCreate(r request, vm *newVM) (*plan, error) {
+func (m *importCommands) planCreate(r request, vm *newVM, firmware string, asked *v1.CreateVM) (*plan, error) {
+	if firmware == guestconfig.UEFI {
+		vm.hosts.requireUEFI()
+	}
+	// Admission ignores this at level none, where the guest would then be in the wrong network.
+	if why := vm.hosts[m.node.Self()].Unsupported; why != "" && hasVLAN(asked) {
+		return nil, inadmissible(fmt.Errorf("%s cannot put %s into a VLAN: %s", m.node.SelfName(), vm.Vm, why))
+	}
 	p := &plan{order: model.Order{Level: vm.level}, vm: vm.Vm, command: api.Command("create", vm.Vm) + " …"}
 	if err := m.admitStaged(p, r, vm); err != nil {
 		return nil, err
@@ -70,6 +83,7 @@ func (m *importCommands) planCreate(r request, vm *newVM) (*plan, error) {
 		where += ", with its second copy on " + m.node.MemberName(second.First())
 	}
 	p.action, p.result = "create "+p.vm+" "+where, p.vm+" was created "+where+"."
+	describeFirmware(p, asked, firmware)
 	p.alsoPrepare(func(context.Context) error { return m.createImport(vm.folder, vm.sizes()) })
 	m.submitStaged(p, vm)
 	return p, m.precheck(p)

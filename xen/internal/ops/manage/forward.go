@@ -20,6 +20,8 @@ import (
 
 const (
 	methodDo = "manage.do"
+	// methodDo2 is the same, for commands with a field that e5de4e84 would drop. That release refuses the method instead.
+	methodDo2 = "manage.do/2"
 	// forwardTimeout covers the host's inspection, which asks others, and its wait for the outcome.
 	forwardTimeout = 2*cluster.CallTimeout + maxWait
 )
@@ -54,6 +56,9 @@ func (m *runner) doOnHost(ctx context.Context, r request, c command) (*v1.DoResp
 		case err == nil:
 		case ctx.Err() != nil:
 			return nil, context.Cause(ctx)
+		case errors.Is(err, cluster.ErrUnsupported) && methodFor(r) != methodDo:
+			text := name + " runs an earlier release, which does not know all options of this command."
+			answer = refuse(model.CodeOldMember, text, "holdfast upgrade").about("", name).answer
 		case errors.Is(err, cluster.ErrUnsupported):
 			text := fmt.Sprintf("%s runs an earlier release, which takes this command only on its own command line.", name)
 			answer = refuse(model.CodeOldMember, text, "holdfast status").about("", name).answer
@@ -92,12 +97,20 @@ func (m *runner) forward(ctx context.Context, r request, host model.NodeID) (*v1
 		return nil, err
 	}
 	argument := &forwarded{Principal: r.principal.Name, Role: r.principal.Role, Via: api.CallerOf(ctx).Via, Request: command}
-	result, err := cluster.Ask[forwarded, json.RawMessage](ctx, m.cfg.Cluster, host, methodDo, argument, forwardTimeout)
+	result, err := cluster.Ask[forwarded, json.RawMessage](ctx, m.cfg.Cluster, host, methodFor(r), argument, forwardTimeout)
 	if err != nil {
 		return nil, err
 	}
 	answer := &v1.DoResponse{}
 	return answer, lenient.Unmarshal(*result, answer)
+}
+
+// methodFor returns the oldest method whose hosts understand all of a command.
+func methodFor(r request) string {
+	if create := r.GetCreateVm(); create.GetFirmware() != "" || hasVLAN(create) {
+		return methodDo2
+	}
+	return methodDo
 }
 
 // noAnswerFrom is the answer if a host gives none. Once it may have got the command, that cannot be a refusal.

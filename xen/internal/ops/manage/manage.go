@@ -117,6 +117,7 @@ func New(cfg Config) *Manager {
 	cfg.Node.OnNotice(m.reverter.notice)
 	cfg.Cluster.OnRegister(m.reverter.afterBoot)
 	cluster.Handle(cfg.Cluster, methodDo, m.runner.answerForwarded)
+	cluster.Handle(cfg.Cluster, methodDo2, m.runner.answerForwarded)
 	cluster.Handle(cfg.Cluster, methodDisc, answerDisc)
 	cluster.Handle(cfg.Cluster, methodReleased, m.forget.answerReleased)
 	cluster.Handle(cfg.Cluster, methodDelete, m.forget.answerDelete)

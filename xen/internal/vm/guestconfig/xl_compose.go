@@ -16,7 +16,18 @@ type Template struct {
 	Disks            []Disk   // with Name and Target
 	Disc             string   // the image in its CD drive; empty: there is none
 	Bridges          []string // one for each NIC; an empty one is the host's default
+	VLANs            []uint32 // one for each NIC, of which 0 is none; empty: no NIC has one
+	Firmware         string   // BIOS or UEFI; empty means BIOS
 }
+
+// The values of Template.Firmware.
+const (
+	BIOS = "bios"
+	UEFI = "uefi"
+)
+
+// xlFirmware has the settings for each of them.
+var xlFirmware = map[string]string{"": "", BIOS: "", UEFI: "bios = \"ovmf\"\n"}
 
 // xlMachine is what every new guest has: devices for which any installer has drivers, and whose state a checkpoint can hold. It boots
 // from its disc only while its disk has no boot loader. The tablet makes the pointer follow that of a remote screen. It has no
@@ -41,6 +52,10 @@ var xlPresets = map[string]string{
 const (
 	// minMemoryMiB leaves room for the firmware and the video memory.
 	minMemoryMiB = 64
+	// MinUEFIMemoryMiB does so for OVMF, and the boot loader that it has to hold.
+	MinUEFIMemoryMiB = 256
+	// maxVLAN is the highest ID of IEEE 802.1Q.
+	maxVLAN = 4094
 	// The IDE controller has four places, and the CD drive takes the last.
 	maxTemplateDisks, cdDrive = 3, "hdd"
 )
@@ -64,16 +79,25 @@ func (t *Template) check() error {
 		return err
 	}
 	_, known := xlPresets[t.OS]
+	_, knownFirmware := xlFirmware[t.Firmware]
 	bad := slices.IndexFunc(t.Bridges, func(bridge string) bool { return !bridgeName.MatchString(bridge) })
 	switch {
 	case !known:
 		return fmt.Errorf("there is no preset for %q. Use linux or windows", t.OS)
+	case !knownFirmware:
+		return fmt.Errorf("there is no firmware %q. Use bios or uefi", t.Firmware)
+	case t.Firmware == UEFI && t.MemoryMiB < MinUEFIMemoryMiB:
+		return fmt.Errorf("a VM with UEFI needs at least %d MiB of memory", MinUEFIMemoryMiB)
 	case t.MemoryMiB < minMemoryMiB:
 		return fmt.Errorf("a new VM needs at least %d MiB of memory", minMemoryMiB)
 	case len(t.Disks) == 0 || len(t.Disks) > maxTemplateDisks:
 		return fmt.Errorf("a new VM has from 1 to %d disks. Add more with holdfast config once it has Xen's PV drivers", maxTemplateDisks)
 	case bad >= 0:
 		return fmt.Errorf("%q is not the name of a bridge", t.Bridges[bad])
+	case len(t.VLANs) > 0 && len(t.VLANs) != len(t.Bridges):
+		return fmt.Errorf("specify one VLAN for each NIC, or 0 for none. The VM has a NIC for each bridge in its list, which makes %d", len(t.Bridges))
+	case len(t.VLANs) > 0 && slices.Max(t.VLANs) > maxVLAN:
+		return fmt.Errorf("a VLAN has a number from 1 to %d", maxVLAN)
 	case t.Disc != "":
 		if err := CheckDiscPath(t.Disc); err != nil {
 			return err
@@ -87,10 +111,13 @@ func (xl) Compose(t Template) (string, error) {
 		return "", err
 	}
 	var vifs, disks []string
-	for _, bridge := range t.Bridges {
+	for i, bridge := range t.Bridges {
 		vif := "model=e1000"
 		if bridge != "" {
 			vif += ",bridge=" + bridge
+		}
+		if len(t.VLANs) > 0 && t.VLANs[i] != 0 {
+			vif += fmt.Sprintf(",vlan=%d", t.VLANs[i])
 		}
 		vifs = append(vifs, vif)
 	}
@@ -99,5 +126,5 @@ func (xl) Compose(t Template) (string, error) {
 	}
 	disks = append(disks, xlcfg.Disk{Device: cdDrive, CD: true, ReadOnly: true}.On(t.Disc))
 	return fmt.Sprintf("name = %s\nmemory = %d\nvcpus = %d\n", xlcfg.Quote(t.Name), t.MemoryMiB, t.VCPUs) +
-		xlMachine + xlPresets[t.OS] + xlList("vif", vifs) + xlList("disk", disks), nil
+		xlMachine + xlFirmware[t.Firmware] + xlPresets[t.OS] + xlList("vif", vifs) + xlList("disk", disks), nil
 }
