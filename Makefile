@@ -103,7 +103,7 @@ NO_RELEASED = the released commit $(RELEASED) is not in this checkout (a shallow
 HAVE_CC := $(shell command -v "$$($(GO) env CC)" >/dev/null 2>&1 && echo yes)
 
 .DEFAULT_GOAL := build
-.PHONY: cost-bench help build try test-deps debian-test-deps browser-test browser-bench script-test script-lint package api reference certify campaign campaign-daemon campaign-coverage explore seeded overlay test test-all test-rest plain race bench ft-bench large-bench idle-bench import-deps disk-deps disk-test disk-bench portable apidiff lint fmt fuzz planted lab-deps lab-avx-deps lab lab-test lab-ci lab-baseline demo stock-deps stock-demo workload-deps workload-bench clean
+.PHONY: cost-bench help build try test-deps debian-test-deps browser-test browser-bench script-test script-lint package firmware firmware-deps api reference certify campaign campaign-daemon campaign-coverage explore seeded overlay test test-all test-rest plain race bench ft-bench large-bench idle-bench import-deps disk-deps disk-test disk-bench portable apidiff lint fmt fuzz planted lab-deps lab-avx-deps lab lab-test lab-ci lab-baseline demo stock-deps stock-demo workload-deps workload-bench clean
 
 help: ## list the targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  \1\t/' | expand -t 12
@@ -129,6 +129,12 @@ package: ## build the packages holdfast and holdfast-witness in out, as .deb and
 	@CGO_ENABLED=0 $(GO) run -trimpath -ldflags='-X holdfast/xen/version.number=$(VERSION)' -tags nolab,packaging ./cmd/holdfast package-files bin/package/$(ARCH)
 	@$(GO) run ./xen/package/copyright LICENSE bin/package/$(ARCH)/usr/sbin/holdfastd bin/package/$(ARCH)/usr/bin/holdfast > bin/package/$(ARCH)/copyright
 	@NFPM='$(GO) run $(NFPM)' ROOT=bin/package/$(ARCH) ARCH=$(ARCH) VERSION=$(VERSION) sh xen/package/pack.sh '$(PACKAGES)' '$(FORMATS)'
+
+firmware: ## build the package holdfast-firmware in out: UEFI for guests, from Debian 13's source of OVMF
+	@bash xen/package/firmware/build.sh
+
+firmware-deps: ## install what make firmware needs (Debian or a relative, as root)
+	@$(MAKE) --no-print-directory lab-deps LAB_PACKAGES='acpica-tools debian-archive-keyring dpkg-dev g++ nasm python3 uuid-dev'
 
 api: ## write the Go code of the operators' API anew from its schema in xen/api/holdfast/v1
 	$(GO) run ./xen/api/generate
