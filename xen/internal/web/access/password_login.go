@@ -113,7 +113,7 @@ func (m *Manager) spendCode(ctx context.Context, t *ticket, checked account, ste
 		if a.TOTP != checked.TOTP || step <= a.Step {
 			return errCodeUsed
 		}
-		a.Step = step
+		a.Step, a.Session = step, t.Session
 		return nil
 	})
 }

@@ -24,6 +24,9 @@ type account struct {
 	Hash string `json:"hash"`
 	TOTP string `json:"totp,omitempty"` // the secret, in base32
 	Step int64  `json:"step,omitempty"` // the time step of the last code that was accepted
+	// Session was opened with that code. The log reports a write as done if an identical one came first, so without this field two
+	// members could both spend one code.
+	Session string `json:"session,omitempty"`
 }
 
 // accountKeyLength is half of a user's ID. endSessionsOf replaces the other half.

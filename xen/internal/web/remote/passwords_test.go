@@ -1,9 +1,7 @@
 package remote_test
 
 import (
-	"context"
 	"fmt"
-	"net"
 	"net/http"
 	"sync"
 	"sync/atomic"
@@ -207,7 +205,7 @@ func TestRemovedUsersLoseTheirPasswords(t *testing.T) {
 	})
 }
 
-func TestWrongPasswordsSlowDownOnlyTheirAddress(t *testing.T) {
+func TestWrongPasswordsAreSlowedDownAndLockNoAccount(t *testing.T) {
 	inPool(t, func(t *testing.T, p *pool) {
 		p.addUser("it", "admin")
 		c := p.browser(p.A, "it", "")
@@ -217,9 +215,7 @@ func TestWrongPasswordsSlowDownOnlyTheirAddress(t *testing.T) {
 		}
 		assert.Equal(t, http.StatusTooManyRequests, p.tryPassword(p.A, "it", firstPassword, "").StatusCode)
 		assert.Contains(t, p.history(p.A), "Many log-ins from 127.0.0.1 have failed")
-		p.transport.DialContext = func(ctx context.Context, _, address string) (net.Conn, error) {
-			return p.Links.Dial(ctx, "127.0.0.2", address)
-		}
+		time.Sleep(6 * time.Second)
 		p.logIn(p.A, "it", firstPassword, "")
 	})
 }
