@@ -14,12 +14,14 @@ import (
 	v1 "holdfast/xen/api/holdfast/v1"
 )
 
+const remoteAccessOff = "Remote access is off. To switch it on: holdfast console --enable"
+
 func accessCommand(t Terminal) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "access", Short: "List or remove the users who may use the pool from other machines", Args: cobra.NoArgs,
+		Use: "access", Short: "Manage the users who may use the pool from other machines", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(accessListCommand(t), accessRemoveCommand(t))
+	cmd.AddCommand(accessListCommand(t), accessPasswordCommand(t), accessRemoveCommand(t))
 	return cmd
 }
 
@@ -44,7 +46,7 @@ func accessListCommand(t Terminal) *cobra.Command {
 
 func (a *asking) printUsers(list *v1.ListUsersResponse) error {
 	if !list.Enabled {
-		fmt.Fprintln(a.Out, "Remote access is off. To switch it on: holdfast console --enable")
+		fmt.Fprintln(a.Out, remoteAccessOff)
 	}
 	for _, c := range list.Consoles {
 		fmt.Fprintf(a.Out, "%s serves %s\n", c.Member, c.Url)
@@ -54,7 +56,7 @@ func (a *asking) printUsers(list *v1.ListUsersResponse) error {
 		return err
 	}
 	table, zone := tabwriter.NewWriter(a.Out, 0, 0, 3, ' ', 0), a.Now().Location()
-	fmt.Fprintln(table, "\nUSER\tROLE\tADDED\tCOMMAND LINE")
+	fmt.Fprintln(table, "\nUSER\tROLE\tADDED\tCOMMAND LINE\tPASSWORD")
 	for _, u := range list.Users {
 		added := u.Added.AsTime().In(zone).Format(time.DateOnly) + " by " + u.AddedBy
 		if u.Temporary {
@@ -70,7 +72,14 @@ func (a *asking) printUsers(list *v1.ListUsersResponse) error {
 		if uses == nil {
 			uses = []string{"-"}
 		}
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\n", u.Name, u.Role, added, strings.Join(uses, ", "))
+		password := "-"
+		switch {
+		case u.HasTotp:
+			password = "yes, with TOTP"
+		case u.HasPassword:
+			password = "yes"
+		}
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", u.Name, u.Role, added, strings.Join(uses, ", "), password)
 	}
 	return table.Flush()
 }
@@ -81,7 +90,7 @@ func accessRemoveCommand(t Terminal) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "remove NAME|--all",
 		Short: "End all access of a user, at once",
-		Long: `Removes a user with all sessions, credentials and links, and cancels the user's open requests.
+		Long: `Removes a user with the password, all sessions, credentials and links, and cancels open requests.
 The links and unused tokens that the user has made for others end too. Users that this one has added
 remain, and are listed. Operations that the pool has already accepted continue.
 
@@ -117,11 +126,18 @@ func (a *asking) removeUser(ctx context.Context, request *v1.RemoveUserRequest) 
 	default:
 		_, err = fmt.Fprintf(a.Out, "Removed %s.%s\n", request.User, a.addedBy(ctx, request.User))
 	}
-	if unreached := answer.Msg.Unreached; err == nil && len(unreached) > 0 {
-		return &Exit{exitUnfinished, "could not reach " + strings.Join(unreached, ", ") +
-			". A member that is cut off from the pool still grants read-only access, until it is back in touch"}
+	if err != nil {
+		return err
 	}
-	return err
+	return unconfirmedRevocation(answer.Msg.Unreached)
+}
+
+func unconfirmedRevocation(unreached []string) error {
+	if len(unreached) == 0 {
+		return nil
+	}
+	return &Exit{exitUnfinished, "could not reach " + strings.Join(unreached, ", ") +
+		". A member that is cut off from the pool still grants read-only access, until it is back in touch"}
 }
 
 // addedBy returns a sentence, after a space, about the users that another one has added, or "".

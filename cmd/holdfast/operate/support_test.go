@@ -74,7 +74,7 @@ type secrets map[string][]byte
 func TestABundleHasNoSecrets(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
 		p, planted := daemontest.Start(t), secrets{}
-		for _, word := range []string{"mail", "webhook", "heartbeat", "vnc", "kernel", "comment", "toml"} {
+		for _, word := range []string{"mail", "webhook", "heartbeat", "vnc", "kernel", "comment", "toml", "password"} {
 			planted[word] = []byte("planted-in-" + word)
 		}
 		var authority atomic.Pointer[string]
@@ -92,6 +92,7 @@ func TestABundleHasNoSecrets(t *testing.T) {
 		}
 		time.Sleep(2 * time.Minute) // the channels fail, with errors about the secret URLs
 		planted.invite(t, p.A)
+		planted["TOTP"], planted["hash"] = []byte(addRootWithTOTP(t, p.A, "planted-in-password")), []byte("$argon2id$v=19$")
 		var keys struct{ Key, SigningKey []byte }
 		require.NoError(t, json.Unmarshal([]byte(*authority.Load()), &keys))
 		planted["the CA's key"], planted["the pool's signing key"] = keys.Key, keys.SigningKey

@@ -41,6 +41,7 @@ import { follow } from "./operation.js";
  * @property {string} title
  * @property {string} verb on the button that carries it out
  * @property {string} [intro]
+ * @property {() => Child} [illustration] is shown above the fields until the action is done
  * @property {import("../core/session.js").Role} [role] if it gives no command, or a form of it that needs a higher role
  * @property {boolean} [disruptive]
  * @property {string} [vm] whose state is shown while it runs
@@ -188,6 +189,7 @@ export function dialog() {
       { onsubmit, oninput, autocomplete: "off" },
       h("h2", { id: "dialog-title" }, action.title),
       action.intro && h("p.intro", null, action.intro),
+      outcome.phase !== "done" && action.illustration?.(),
       editable && action.fields && formFields(action.fields),
       // Each result takes the focus, so that a screen reader reads it, and a second Enter confirms nothing by accident.
       outcome.phase !== "edit" &&

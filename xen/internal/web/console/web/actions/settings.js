@@ -190,7 +190,7 @@ export const leaveConsole = () => ({
   role: "viewer",
   check: async () => ({
     phase: "ready",
-    text: "To log in again, you need a new link.",
+    text: "To log in again, you need a password or a new link.",
     run: () => logOut().then(() => ({ phase: "done" })),
   }),
 });

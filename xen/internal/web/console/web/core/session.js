@@ -37,16 +37,16 @@ export async function startSession() {
     // A link that was opened twice does no harm while the first session lasts.
     access.problem = `That link did not work. ${messageOf(error)}`;
   }
-  await refresh();
+  await refreshSession();
 }
 
 export async function logOut() {
   await call("Access/LogOut", {}, timeoutMs);
-  end("You have logged out.");
+  endSession("You have logged out.");
 }
 
 /** @param {string} problem */
-function end(problem) {
+export function endSession(problem) {
   stopPolling();
   Object.assign(access, { session: undefined, loggedOut: true, problem });
   redraw();
@@ -55,7 +55,7 @@ function end(problem) {
 /** The role and the other members' links depend on who answers, and on whether that member has quorum. */
 const context = () => `${live.pool?.status.by} ${live.pool?.status.majority} ${live.pool?.status.members.length}`;
 
-async function refresh() {
+export async function refreshSession() {
   busy = true;
   const asked = { at: Date.now(), context: context() };
   try {
@@ -64,7 +64,7 @@ async function refresh() {
     if (!access.loggedOut) Object.assign(access, { session, problem: "" });
     refreshed = asked;
   } catch (error) {
-    if (error instanceof CallError && error.code === "unauthenticated") end(access.problem);
+    if (error instanceof CallError && error.code === "unauthenticated") endSession(access.problem);
     else if (!access.session) live.problem = messageOf(error);
   }
   busy = false;
@@ -75,11 +75,11 @@ async function refresh() {
 export function refreshSessionIfDue() {
   const { session } = access;
   const outdated = !session || session.role !== session.grantedRole || context() !== refreshed.context;
-  if (!busy && !access.loggedOut && (outdated || Date.now() - refreshed.at > refreshMs)) refresh();
+  if (!busy && !access.loggedOut && (outdated || Date.now() - refreshed.at > refreshMs)) refreshSession();
 }
 
 onUnauthenticated((route) => {
-  if (access.session && route !== "Access/LogIn") end("Your session has expired, or was revoked.");
+  if (access.session && route !== "Access/LogIn") endSession("Your session has expired, or was revoked.");
 });
 
 /**

@@ -12,36 +12,70 @@ import { routeRoles } from "../model/tables.js";
 import { card, empty, facts, loaded, none, notice, table } from "../ui/parts.js";
 import { settingsCard, settingsPage } from "../ui/settings.js";
 
+/** @typedef {typeof import("../actions/passwords.js")} Passwords */
+
 /** @param {import("../core/live.js").Pool} pool */
 export function accessPage({ status }) {
-  const { user, role = "", expires } = access.session ?? {};
-  const session = facts(
-    ["User", user],
-    ["Role", h("div", null, role, h("p.sub", null, roleMeaning[role]))],
-    expires && ["Ends", moment(expires)],
-  );
+  const actions = resource("password actions", 0, () => import("../actions/passwords.js"));
   return settingsPage(
     "Access",
-    card("Users", actionButton(createLink(), "Add a user", { icon: "plus" }), users()),
-    h("div.halves", null, settingsCard("Remote access", /^remote\./, status), card("Your session", null, session)),
+    loaded(actions, (passwords) => [
+      card(
+        "Users",
+        [
+          actionButton(passwords.setPassword(), "Add with a password", { icon: "plus" }),
+          actionButton(createLink(), "Add with a link", { icon: "plus" }),
+        ],
+        users(passwords),
+      ),
+      h("div.halves", null, settingsCard("Remote access", /^remote\./, status), sessionCard(passwords)),
+    ]),
   );
 }
 
-function users() {
+/** @param {Passwords} passwords */
+function sessionCard({ setPassword, setUpTOTP, removeTOTP }) {
+  const { user = "", role = "", expires, hasPassword = false, hasTotp = false } = access.session ?? {};
+  const session = facts(
+    ["User", user],
+    ["Role", h("div", null, role, h("p.sub", null, roleMeaning[role]))],
+    ["Password", passwordState(hasPassword, hasTotp)],
+    expires && ["Ends", moment(expires)],
+  );
+  const tools = [
+    actionButton(setPassword({ name: user, hasPassword }), hasPassword ? "Change password" : "Set password"),
+    hasPassword && !hasTotp && actionButton(setUpTOTP(user), "Set up TOTP"),
+    hasTotp && actionButton(removeTOTP(user), "Remove TOTP"),
+  ];
+  return card("Your session", tools, session);
+}
+
+/** @type {(hasPassword: boolean, hasTotp: boolean) => string} */
+const passwordState = (hasPassword, hasTotp) => (hasTotp ? "Yes, with TOTP" : hasPassword ? "Yes" : "No");
+
+/** @param {Passwords} passwords */
+function users(passwords) {
   const why = denial(routeRoles["Access/ListUsers"]);
   if (why) return notice("idle", why);
   return loaded(
     resource("users", live.cursor, () => call("Access/ListUsers", {})),
     (answer) =>
       answer.users.length > 0
-        ? table("Users", ["User", "Role", "Added", "Command line", ""], answer.users.map(row))
+        ? table(
+            "Users",
+            ["User", "Role", "Added", "Command line", "Password", ""],
+            answer.users.map((user) => row(user, passwords)),
+          )
         : empty("No users"),
   );
 }
 
-/** @param {API.User} user */
-function row(user) {
-  const { name, role, added, addedBy, credentials, invitedUntil, temporary } = user;
+/**
+ * @param {API.User} user
+ * @param {Passwords} passwords
+ */
+function row(user, { setPassword, removePassword, removeTOTP }) {
+  const { name, role, added, addedBy, credentials, invitedUntil, temporary, hasPassword, hasTotp } = user;
   return {
     key: name,
     attributes: { "data-user": name },
@@ -50,7 +84,11 @@ function row(user) {
       temporary ? `${role}, for one session` : role,
       added ? `${date(added)} by ${addedBy}` : none(),
       credentials > 0 ? count(credentials, "machine") : invitedUntil ? `Invited until ${moment(invitedUntil)}` : none(),
+      passwordState(hasPassword, hasTotp),
       [
+        hasTotp && actionButton(removeTOTP(name), "Remove TOTP", { class: "quiet" }),
+        hasPassword && !hasTotp && actionButton(removePassword(name), "Remove password", { class: "quiet" }),
+        !temporary && actionButton(setPassword(user), "Set password", { class: "quiet" }),
         actionButton(createLink(user), "New link", { class: "quiet" }),
         actionButton(removeUser(name), "Remove", { class: "quiet" }),
       ],
