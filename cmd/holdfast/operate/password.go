@@ -106,6 +106,8 @@ func (a *asking) readPassword(ctx context.Context, prompt string) (string, error
 	switch {
 	case ctx.Err() != nil:
 		return "", a.failed(ctx, ctx.Err())
+	case errors.Is(err, errEmptyValue):
+		return "", errors.New("the password is empty. To remove a password, use --remove")
 	case err != nil:
 		return "", fmt.Errorf("cannot read the password: %w", err)
 	}

@@ -47,7 +47,7 @@ func TestRootResetsAPassword(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
 		p := daemontest.Start(t)
 		addRootWithTOTP(t, p.A, "first password\r\n")
-		for input, want := range map[string]string{"": "cannot read the password", "short\n": "10 to 256", "first line\nsecond line\n": "control"} {
+		for input, want := range map[string]string{"": "the password is empty", "short\n": "10 to 256", "first line\nsecond line\n": "control"} {
 			_, err := pipePassword(t, p.B, input, "root")
 			assert.ErrorContains(t, err, want)
 		}

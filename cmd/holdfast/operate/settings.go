@@ -102,6 +102,8 @@ func (a *asking) terminalInput() *os.File {
 // maxValue is more than the pool stores of all settings together.
 const maxValue = 32 << 10
 
+var errEmptyValue = errors.New("it is empty")
+
 // readValue returns the content of a file without its last line break. On a terminal, it asks for a line and does not echo it.
 func (a *asking) readValue(key, file string) (string, error) {
 	in := a.In
@@ -133,7 +135,7 @@ func (a *asking) readValue(key, file string) (string, error) {
 	}
 	value := strings.TrimRight(string(data), "\r\n")
 	if value == "" {
-		return "", fmt.Errorf("it is empty. To remove the setting: holdfast settings %s=default", key)
+		return "", fmt.Errorf("%w. To remove the setting: holdfast settings %s=default", errEmptyValue, key)
 	}
 	return value, nil
 }

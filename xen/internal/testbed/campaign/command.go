@@ -24,6 +24,7 @@ type CommandLine func(ctx context.Context, on Shell, args []string) int
 
 // Shell is what a command has of its machine.
 type Shell struct {
+	Input     string // its standard input
 	Output    io.Writer
 	Dial      func(socket string) holdfastv1connect.PoolClient
 	Restart   func(context.Context) error
@@ -193,6 +194,9 @@ func (w *world) beginProgram(c *command, limit time.Duration, program CommandLin
 			return conn, err
 		})
 	}}
+	if args[0] == "access" {
+		shell.Input = "a new password\n"
+	}
 	shell.Unchanged = func(refusal *v1.DoResponse) { c.unchanged, c.refusal = true, refusal }
 	w.say("%s$ holdfast %s", m.label, strings.Join(c.args, " "))
 	return func() {

@@ -80,7 +80,7 @@ func TestRevalidation(t *testing.T) {
 	}
 }
 
-// The first page loads all scripts and style sheets. There is no build step that would notice a missing or an unused one.
+// Each file is loaded by the first page, or on demand. There is no build step that would notice a missing or an unused one.
 func TestFirstPageIsCompleteAndSmall(t *testing.T) {
 	all, reference := allFiles(t), regexp.MustCompile(`(?:href=|src=|from )"([./][^"]+)"`)
 	loaded, plain, gzipped := map[string]bool{}, 0, 0
@@ -99,14 +99,18 @@ func TestFirstPageIsCompleteAndSmall(t *testing.T) {
 		}
 	}
 	load("/index.html")
+	t.Logf("%d files, %d KB, %d KB with gzip", len(loaded), plain/1000, gzipped/1000)
+	if plain >= 300_000 {
+		t.Errorf("the first page has %d bytes without compression; the limit is 300 KB", plain)
+	}
+
+	reference = regexp.MustCompile(`(?:href=|src=|from |(?:await|=>) import\()"([./][^"]+)"`)
+	clear(loaded)
+	load("/index.html")
 	for name := range all {
 		if !loaded[name] && name != "/" && path.Dir(name) != "/icons" {
 			t.Errorf("nothing loads %s", name)
 		}
-	}
-	t.Logf("%d files, %d KB, %d KB with gzip", len(loaded), plain/1000, gzipped/1000)
-	if plain >= 300_000 {
-		t.Errorf("the first page has %d bytes without compression; the limit is 300 KB", plain)
 	}
 }
 
