@@ -142,22 +142,13 @@ func (a *app) beginPool(ctx context.Context, m *machine, pool string, alone bool
 	if err := m.prepare(member.Host); err != nil {
 		return err
 	}
-	key, err := member.NewKey()
+	invited := []member.Role{member.Host}
+	if !alone {
+		invited = append(invited, member.Witness)
+	}
+	i, tokens, err := member.Found(pool, m.name, m.network, time.Now(), invited...)
 	if err != nil {
 		return err
-	}
-	i := &member.Identity{Pool: pool, ID: 1, Name: m.name, Role: member.Host, Key: key, Founder: 1}
-	tokens := []*member.Token{{Role: member.Host}}
-	if !alone {
-		tokens = append(tokens, &member.Token{Role: member.Witness})
-	}
-	for _, t := range tokens {
-		t.Pool, t.Address, t.Key = pool, m.network.Addresses()[model.LinkManagement], i.Fingerprint()
-		invitation, err := t.Invite(time.Now())
-		if err != nil {
-			return err
-		}
-		i.Invitations = append(i.Invitations, invitation)
 	}
 	if err := m.enter(ctx, i); err != nil {
 		return err

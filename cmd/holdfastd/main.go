@@ -33,6 +33,7 @@ func main() {
 	flag.StringVar(&p.state, "state", member.StateFolder, "`folder` with the member's key and the pool's log")
 	flag.StringVar(&p.run, "run", member.RunFolder, "`folder` with the daemon's sockets")
 	check := flag.Bool("check", false, "check the configuration and exit")
+	setup := flag.Bool("setup", false, "run the set-up service of an installed machine instead of the daemon")
 	verbose := flag.Bool("verbose", false, "log every checkpoint")
 	tellVersion := flag.Bool("version", false, "print the version and exit")
 	flag.Parse()
@@ -51,6 +52,8 @@ func main() {
 	switch {
 	case err == nil && *check:
 		err = reportCheck(p.config)
+	case *setup: // it shows an error in the configuration on the screen
+		err = daemon.RunSetup(ctx, p.config, p.state, p.run, log)
 	case err == nil:
 		err = p.work(ctx, c, log)
 	}

@@ -23,6 +23,7 @@ contents:
   - {src: xen/package/holdfastd.service, dst: /usr/lib/systemd/system/holdfastd.service, file_info: {mode: 0644}}
   - {src: xen/package/holdfast-shutdown.service, dst: /usr/lib/systemd/system/holdfast-shutdown.service, file_info: {mode: 0644}}
   - {src: xen/package/59-holdfast.rules, dst: /usr/lib/udev/rules.d/59-holdfast.rules, file_info: {mode: 0644}}
+  - {src: xen/package/holdfast-setup.service, dst: /usr/lib/systemd/system/holdfast-setup.service, file_info: {mode: 0644}}
   - {src: xen/package/alerts.yml, dst: /usr/share/holdfast/alerts.yml, file_info: {mode: 0644}}
   - {src: xen/package/grafana.json, dst: /usr/share/holdfast/grafana.json, file_info: {mode: 0644}}
   - {src: xen/package/holdfast.toml, dst: /usr/share/holdfast/holdfast.toml, file_info: {mode: 0644}}

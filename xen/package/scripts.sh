@@ -97,6 +97,8 @@ remove() {
 			# Not touch, which would follow a link that the witness's user has put there.
 			install -DT -m 600 /dev/null "$state/enabled"
 		fi
+		# It stays enabled, for a package that is installed again.
+		systemctl stop holdfast-setup.service
 		systemctl disable --now holdfastd.service
 		[ "$package" = holdfast-witness ] || systemctl stop holdfast-shutdown.service
 	fi
@@ -110,7 +112,8 @@ purge() {
 		rmdir "$state/disks" 2>/dev/null || true
 		rmdir "$state" 2>/dev/null || [ -z "$(ls -A "$state")" ] || echo "Keeping $state: what is left there may be disks of VMs."
 	fi
-	rm -f "$config"
+	rm -f "$config" /etc/holdfast/setup-password /etc/holdfast/setup-certificate.pem /etc/holdfast/setup-unfinished \
+		/etc/issue.d/holdfast.issue /etc/systemd/system/multi-user.target.wants/holdfast-setup.service
 	rmdir --ignore-fail-on-non-empty "${config%/*}" 2>/dev/null || true
 }
 

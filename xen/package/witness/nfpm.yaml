@@ -19,6 +19,7 @@ contents:
   - {src: "${ROOT}/usr/bin/holdfast", dst: /usr/bin/holdfast, expand: true, file_info: {mode: 0755}}
   - {src: xen/package/witness/holdfastd.service, dst: /usr/lib/systemd/system/holdfastd.service, file_info: {mode: 0644}}
   - {src: xen/package/witness/witness-only, dst: /usr/share/holdfast/witness-only, file_info: {mode: 0644}}
+  - {src: xen/package/holdfast-setup.service, dst: /usr/lib/systemd/system/holdfast-setup.service, file_info: {mode: 0644}}
   - {src: xen/package/alerts.yml, dst: /usr/share/holdfast/alerts.yml, file_info: {mode: 0644}}
   - {src: xen/package/grafana.json, dst: /usr/share/holdfast/grafana.json, file_info: {mode: 0644}}
   - {src: xen/package/holdfast.toml, dst: /usr/share/holdfast/holdfast.toml, file_info: {mode: 0644}}

@@ -55,7 +55,11 @@ func (c *Cluster) nextOrder() model.Order {
 	key := model.DocumentKey{Node: n.Self(), Number: node.DocumentMember}
 	var stored node.MemberDocument
 	now := node.MemberDocument{Member: n.Contacts()[n.Self()], Release: c.release, Protocol: cmp.Or(n.Settings().Protocol, model.NewestProtocol())}
-	if !n.Read(key, &stored) || stored != now {
+	described := n.Read(key, &stored)
+	if stored.Name == replacedName(now.Name, n.Self()) && c.checkName(now.Name) != nil {
+		now.Name = stored.Name // another machine took its name while it was away
+	}
+	if !described || stored != now {
 		return n.Write(key, now)
 	}
 	if order := c.recordDowngrade(now.Protocol); order.Kind != 0 {

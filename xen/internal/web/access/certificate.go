@@ -23,6 +23,9 @@ import (
 // certificate, so that must survive a restart.
 const certificateFile = "remote-certificate.pem"
 
+// CertificatePath returns where that file is, given the member's folder.
+func CertificatePath(state string) string { return filepath.Join(state, certificateFile) }
+
 const (
 	day = 24 * time.Hour
 	// A certificate is valid around the time of its issue, for clocks that are wrong. Apple's systems accept 825 days in all.
@@ -36,7 +39,7 @@ func (m *Manager) Certificate(a *Authority, address netip.Addr, current *tls.Cer
 	if current != nil && a.fits(current, address, now) {
 		return current, nil
 	}
-	path := filepath.Join(m.cfg.State, certificateFile)
+	path := CertificatePath(m.cfg.State)
 	if stored, err := tls.LoadX509KeyPair(path, path); err == nil && a.fits(&stored, address, now) {
 		return &stored, nil
 	}
