@@ -106,6 +106,7 @@ func TestFirstPageIsCompleteAndSmall(t *testing.T) {
 
 	reference = regexp.MustCompile(`(?:href=|src=|from |(?:await|=>) import\()"([./][^"]+)"`)
 	clear(loaded)
+	load("/setup.html")
 	load("/index.html")
 	for name := range all {
 		if !loaded[name] && name != "/" && path.Dir(name) != "/icons" {

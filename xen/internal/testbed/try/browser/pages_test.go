@@ -28,6 +28,7 @@ var pages = []struct{ name, route, text string }{
 	{"policies", "#/policies", "remote"},
 	{"notifications", "#/settings", "Mail"},
 	{"access", "#/settings/access", "visitor"},
+	{"checklist", "#/settings/checklist", "Qualify the hardware"},
 	{"doctor", "#/settings/doctor", "Checked at"},
 }
 

@@ -4,7 +4,7 @@ import { dialog, dismissDialog } from "./actions/dialog.js";
 import { render } from "./core/dom.js";
 import { isStale, isTrusted, live } from "./core/live.js";
 import { onRedraw, redraw } from "./core/redraw.js";
-import { dropUnusedResources } from "./core/resource.js";
+import { dropUnusedResources, resource } from "./core/resource.js";
 import { route } from "./core/router.js";
 import { access, linkSecret, refreshSessionIfDue, startSession } from "./core/session.js";
 import { verdict } from "./model/states.js";
@@ -19,7 +19,7 @@ import { notificationsPage } from "./pages/notifications.js";
 import { policiesPage } from "./pages/policies.js";
 import { poolPage } from "./pages/pool.js";
 import { vmPage } from "./pages/vm.js";
-import { notFound } from "./ui/parts.js";
+import { loaded, notFound } from "./ui/parts.js";
 import { shell } from "./ui/shell.js";
 
 /** @type {Map<string, (pool: import("./core/live.js").Pool, name: string) => import("./ui/shell.js").Page>} */
@@ -36,8 +36,15 @@ const pages = new Map(
     settings: notificationsPage,
     "settings/access": accessPage,
     "settings/doctor": doctorPage,
+    "settings/checklist": checklistPage,
   }),
 );
+
+/** @param {import("./core/live.js").Pool} pool */
+function checklistPage(pool) {
+  const script = resource("checklist script", 0, () => import("./pages/checklist.js"));
+  return script.data?.checklistPage(pool) ?? { title: "Checklist", section: "settings", content: loaded(script, () => null) };
+}
 
 /** @param {string} selector of an element of index.html */
 const element = (selector) => /** @type {HTMLElement} */ (document.querySelector(selector));

@@ -135,6 +135,7 @@ function toDo(status) {
         notes.map((text) => h("li", { key: text }, prose(text))),
       ),
     !hasAlerts && h("a", { href: href("settings") }, "Set up alerts"),
+    (!hasAlerts || status.vms.length === 0) && h("a", { href: href("settings", "checklist") }, "Open the checklist"),
     canEndPowerDown && actionButton(cancelPowerDown(), "End power-down"),
   );
 }

@@ -7,7 +7,12 @@ import { h } from "../core/dom.js";
 import { href } from "../core/router.js";
 import { card, facts, heading } from "./parts.js";
 
-const tabs = { Notifications: href("settings"), Access: href("settings", "access"), Doctor: href("settings", "doctor") };
+const tabs = {
+  Notifications: href("settings"),
+  Access: href("settings", "access"),
+  Doctor: href("settings", "doctor"),
+  Checklist: href("settings", "checklist"),
+};
 
 /**
  * @param {keyof typeof tabs} title
