@@ -38,7 +38,7 @@ var maxBytes = byField(map[int]string{
 		PasswordLogInRequest.user PasswordLogInRequest.code SetPasswordRequest.user SetPasswordRequest.role SetPasswordRequest.hash
 		RemovePasswordRequest.user ConfirmTOTPRequest.secret ConfirmTOTPRequest.code
 		Configure.revision NICChange.nic NICChange.bridge
-		WaitOperationRequest.id CancelOperationRequest.id`,
+		WaitOperationRequest.id CancelOperationRequest.id BeginDiscRequest.name DeleteDiscRequest.name`,
 
 	// Paths, secrets and other lines.
 	4 << 10: `Apply.file_name ChangeDisc.iso Claim.device CreateVM.iso Configure.add_nics DoRequest.order_id Import.folder LogInRequest.secret NewDisk.device
@@ -52,6 +52,8 @@ var maxBytes = byField(map[int]string{
 		Import.second KeepCopy.on Migrate.to MoveCopy.from MoveCopy.to Mute.name PollRequest.after Protect.second ProtectGuest.on
 		ProtectGuest.second Set.name SupportRequest.member WaitRequest.after
 		PowerDown.except QualificationRun.partner ListOperationsRequest.about`,
+
+	DiscHeadBytes: `BeginDiscRequest.head`,
 
 	// Files. They are parsed outside the loop, which gets only what the pool's log could store.
 	256 << 10: `Apply.file Configure.config Import.config Protect.config Restore.manifest`,

@@ -36,6 +36,11 @@ var leastRole = map[string]Role{
 	rpc.QualificationFlushProcedure:       Admin,
 	rpc.QualificationEndProcedure:         Admin,
 
+	rpc.DiscsListProcedure:   Viewer,
+	rpc.DiscsBeginProcedure:  Admin,
+	rpc.DiscsDeleteProcedure: Admin,
+	discPath:                 Admin,
+
 	rpc.OperationsListProcedure:   Viewer,
 	rpc.OperationsWaitProcedure:   Viewer,
 	rpc.OperationsCancelProcedure: Operator,
@@ -91,6 +96,9 @@ func Handler(member Member) http.Handler {
 	}
 	if transferer, can := member.(Transferer); can {
 		handleTransfers(mux, transferer)
+	}
+	if writer, can := member.(DiscWriter); can {
+		handleDiscs(mux, writer)
 	}
 	if server, can := member.(GuestConsoleServer); can {
 		handleGuestConsoles(mux, server)
@@ -178,8 +186,10 @@ func LeastRole(path string) (Role, bool) {
 	return role, exists
 }
 
-// IsTransfer reports whether a route carries disk data, so that its size and duration have no limit.
-func IsTransfer(path string) bool { return path == downloadPath || path == uploadPath }
+// IsTransfer reports whether a route carries disk data, so that the limits for messages do not apply to it.
+func IsTransfer(path string) bool {
+	return path == downloadPath || path == uploadPath || path == discPath
+}
 
 // Answer returns a service's response, or its error with the code that ErrUnknown and ErrRefused stand for.
 func Answer[T any](message *T, err error) (*connect.Response[T], error) { return answer(message, err) }

@@ -77,7 +77,7 @@ func handleTransfers(mux *http.ServeMux, member Transferer) {
 			case t.started:
 				panic(http.ErrAbortHandler) // the only way left to tell the client
 			default:
-				_ = connect.NewErrorWriter().Write(w, &http.Request{Method: r.Method, Header: http.Header{"Content-Type": {jsonType}}}, err)
+				writeError(w, err)
 			}
 		})
 	}
@@ -90,6 +90,11 @@ func handleTransfers(mux *http.ServeMux, member Transferer) {
 		defer body.once.Do(func() {}) // the response must not be touched after its handler has returned
 		return member.Upload(ctx, t.giver, &t.order, body)
 	})
+}
+
+// writeError answers in Connect's form, whatever the type of the request's body.
+func writeError(w http.ResponseWriter, err error) {
+	_ = connect.NewErrorWriter().Write(w, &http.Request{Method: http.MethodPost, Header: http.Header{"Content-Type": {jsonType}}}, err)
 }
 
 // begin authorizes the caller, and reads the request.

@@ -34,6 +34,7 @@ func Run(ctx context.Context, cfg Config) error {
 	go d.guests.Run()
 	go d.manager.CleanUpImports()
 	go d.cluster.Run()
+	d.discs.Start()
 	go d.inventory.Run()
 	go d.copies.Run()
 	go d.placement.Run()

@@ -25,12 +25,18 @@ func (o operators) ServeGuestConsole(ctx context.Context, giver api.Giver, vm st
 	return o.parts.consoles.ServeGuestConsole(ctx, giver, vm, c)
 }
 
+// WriteDisc implements api.DiscWriter.
+func (o operators) WriteDisc(ctx context.Context, id string, offset int64, data []byte) (int64, error) {
+	return o.parts.discs.WriteDisc(ctx, id, offset, data)
+}
+
 func (p *parts) services() []api.Service {
 	return []api.Service{
 		p.remote.Service(),
 		p.remote.PasswordService(),
 		api.NewService[holdfastv1connect.AlertsHandler](holdfastv1connect.NewAlertsHandler, notify.Service{Notifier: p.notifier}),
 		api.NewService[holdfastv1connect.DiagnosticsHandler](holdfastv1connect.NewDiagnosticsHandler, p.diagnostics),
+		api.NewService[holdfastv1connect.DiscsHandler](holdfastv1connect.NewDiscsHandler, p.discs),
 		api.NewService[holdfastv1connect.OperationsHandler](holdfastv1connect.NewOperationsHandler, p.operations),
 		api.NewService[holdfastv1connect.QualificationHandler](holdfastv1connect.NewQualificationHandler, p.qualify),
 		api.NewService[holdfastv1connect.WatchHandler](holdfastv1connect.NewWatchHandler, p.watch),

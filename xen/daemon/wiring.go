@@ -34,6 +34,7 @@ import (
 	"holdfast/xen/internal/pool/backup"
 	"holdfast/xen/internal/pool/cluster"
 	"holdfast/xen/internal/pool/copies"
+	"holdfast/xen/internal/pool/discs"
 	"holdfast/xen/internal/pool/inventory"
 	"holdfast/xen/internal/pool/operations"
 	"holdfast/xen/internal/pool/overrides"
@@ -67,6 +68,7 @@ type parts struct {
 	operations  *operations.Registry
 	inventory   *inventory.Inventory
 	copies      *copies.Keeper
+	discs       *discs.Library
 	placement   *placement.Controller
 	overrides   *overrides.Tracker
 	rpo         *rpo.Tracker
@@ -168,7 +170,8 @@ func (p *parts) openGuests(cfg *Config) {
 	bridges := bridgemap.New(p.node, p.toolstack)
 	p.guests = guest.NewHost(guest.Config{
 		Node: p.node, Events: p.events, Metrics: p.metrics, Breakpoints: &p.breakpoints, Links: &p.links,
-		Hypervisor: cfg.Hypervisor, Toolstack: bridges.Toolstack(), Network: bridges.Network(guestnet.Of(cfg.Hypervisor)), Volumes: p.volumes,
+		Hypervisor: cfg.Hypervisor, Toolstack: discs.Toolstack(bridges.Toolstack(), cfg.Disks.Folder),
+		Network: bridges.Network(guestnet.Of(cfg.Hypervisor)), Volumes: p.volumes,
 		Shared: p.shared, Budget: p.budget, DirtyPoll: cfg.DirtyPoll, PacketMirroring: !cfg.Quiet, RecoveryTestTime: cfg.RecoveryTestTime,
 		PeerGuestEnded:  func(c *pool.Config) bool { return p.inventory.PeerGuestEnded(c) },
 		OutputLease:     p.outputLease(cfg),
@@ -210,6 +213,9 @@ func (p *parts) openManagement(cfg *Config) {
 		Lister: p.can.Lister, Immovable: cfg.Hooks.Immovable,
 	})
 	p.copies = copies.New(copies.Config{Node: p.node, Cluster: p.cluster, Guests: p.guests, Volumes: p.volumes})
+	p.discs = discs.New(discs.Config{
+		Node: p.node, Events: p.events, Cluster: p.cluster, Guests: p.guests, Volumes: p.volumes, Held: p.inventory.SetDiscs,
+	})
 	p.overrides = overrides.New(overrides.Config{Node: p.node, Events: p.events, Cluster: p.cluster, State: cfg.State})
 	p.rpo = rpo.New(rpo.Config{Node: p.node, Cluster: p.cluster, State: cfg.State})
 	p.placement = placement.New(placement.Config{Node: p.node, Events: p.events, Cluster: p.cluster, Guests: p.guests, Inventory: p.inventory})
@@ -280,6 +286,9 @@ func (p *parts) close(cfg *Config) {
 		}
 		if p.cluster != nil {
 			failures = append(failures, p.cluster.Close())
+		}
+		if p.discs != nil {
+			p.discs.Wait()
 		}
 		if p.rpo != nil {
 			p.rpo.Close()

@@ -55,6 +55,9 @@ var writers = map[string]map[string]int{
 		"cmd/holdfast/operate/new_vm.go":       1,
 		"xen/internal/base/staging/staging.go": 3,
 	},
+	"the pool's ISO images, in folders of their own": {
+		"xen/internal/pool/discs/store.go": 3,
+	},
 	"backups": {
 		"cmd/holdfast/operate/backup_file.go": 5,
 		"xen/internal/pool/backup/folder.go":  4,

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"path/filepath"
 
 	"github.com/spf13/cobra"
 
@@ -23,8 +22,8 @@ func createCommand(t Terminal) *cobra.Command {
 		Long: `Creates an HVM guest with empty mirrored disks, a NIC and a CD drive, and waits until it is protected. It boots from
 the disc until a system is installed on its first disk. Its settings work at every level, and "holdfast config" shows them.
 
-Both of its hosts need the ISO image at the same path.`,
-		Example: "  holdfast create web --iso /srv/iso/debian.iso --disk 20G\n" +
+--iso takes the name of an image from "holdfast iso upload", or the path of a file that both of its hosts have.`,
+		Example: "  holdfast create web --iso debian.iso --disk 20G\n" +
 			"  holdfast create erp --os windows --iso /srv/iso/server.iso --disk 80G --disk 500G --memory 8G --vcpus 4 --level ft",
 		Args: names(1, "the name of the new VM"),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
@@ -34,7 +33,7 @@ Both of its hosts need the ISO image at the same path.`,
 			if err := setSizes(vm, memory, disks); err != nil {
 				return err
 			}
-			if vm.Iso, err = o.discPath(vm.Iso); err != nil {
+			if vm.Iso, err = o.discPath(cmd.Context(), vm.Iso); err != nil {
 				return err
 			}
 			for _, id := range vlans {
@@ -80,22 +79,16 @@ func setSizes(vm *v1.CreateVM, memory string, disks []string) error {
 	return nil
 }
 
-// discPath returns the path of an image for the hosts. The working directory means something to them only if this machine is a member.
-func (o *ordering) discPath(path string) (string, error) {
-	if path == "" || o.remote != nil {
-		return path, nil
-	}
-	return filepath.Abs(path)
-}
-
 func discCommand(t Terminal) *cobra.Command {
 	o := ordering{asking: asking{Terminal: t}}
 	var eject bool
 	cmd := &cobra.Command{
 		Use: "disc VM FILE|--eject", Short: "Change or eject the disc in a VM's CD drive",
 		Long: `Puts an ISO image into the VM's first CD drive, or empties it, even if the guest has locked it. The VM keeps running,
-and keeps that disc after a reboot, migration or failover. Both of its hosts need the image at the same path.`,
-		Example: "  holdfast disc erp /srv/iso/drivers.iso\n  holdfast disc erp --eject",
+and keeps that disc after a reboot, migration or failover.
+
+FILE is the name of an image from "holdfast iso upload", or the path of a file that both of its hosts have.`,
+		Example: "  holdfast disc erp drivers.iso\n  holdfast disc erp --eject",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if eject {
 				return names(1, "a VM, and either a file or --eject")(cmd, args)
@@ -108,7 +101,7 @@ and keeps that disc after a reboot, migration or failover. Both of its hosts nee
 				if args[1] == "" {
 					return errors.New("the name of the file is empty; to remove the disc, use --eject")
 				}
-				if change.Iso, err = o.discPath(args[1]); err != nil {
+				if change.Iso, err = o.discPath(cmd.Context(), args[1]); err != nil {
 					return err
 				}
 			}

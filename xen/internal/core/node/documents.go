@@ -50,6 +50,7 @@ const (
 	DocumentPowerDown        = 13
 	DocumentOverrides        = 14
 	DocumentPasswords        = 15
+	DocumentDiscs            = 16
 )
 
 // MemberDocument says where a member is reached, and what it runs guests with.

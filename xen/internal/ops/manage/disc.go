@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"slices"
 	"sync"
 
 	"holdfast/engine/model"
@@ -18,19 +17,13 @@ import (
 	"holdfast/xen/internal/vm/guestconfig"
 )
 
-// A disc is not mirrored: it is a file that both hosts have at the same path. That path is in the VM's definition, so whatever boots or
-// resumes the guest gives it the same disc.
+// A disc is one of the pool's ISO images, or a file that both hosts have at the same path. Its path is in the VM's definition, so
+// whatever boots or resumes the guest gives it the same disc.
 
 // discCommand changes the disc of a VM.
 type discCommand struct{ *core }
 
 const methodDisc = "manage.disc"
-
-// An ISO 9660 or UDF image has its first volume descriptor in sector 16, with an identifier after one byte (ECMA-119 8.1, ECMA-167 2/9.1).
-const (
-	discSector       = 2048
-	discIdentifierAt = 16*discSector + 1
-)
 
 // discFingerprint returns what tells an image from others: its size, and its first volume descriptor, which has its label and date.
 // It refuses any other kind of file, because a guest would get to read it, and the path may come from a browser.
@@ -45,7 +38,7 @@ func discFingerprint(path string) (string, error) {
 		return "", fmt.Errorf("%s does not exist there, and each host of a VM needs its disc at that path", path)
 	case err != nil:
 		return "", err
-	case !info.Mode().IsRegular() || info.Size() < 17*discSector:
+	case !info.Mode().IsRegular() || info.Size() < api.DiscHeadBytes:
 		return "", notImage
 	}
 	f, err := os.Open(path)
@@ -53,18 +46,21 @@ func discFingerprint(path string) (string, error) {
 		return "", err
 	}
 	defer f.Close()
-	start := make([]byte, 17*discSector)
+	start := make([]byte, api.DiscHeadBytes)
 	if _, err := f.ReadAt(start, 0); err != nil {
 		return "", err
 	}
-	if !slices.Contains([]string{"CD001", "BEA01"}, string(start[discIdentifierAt:][:5])) {
+	if !guestconfig.IsDiscImage(start) {
 		return "", notImage
 	}
 	return fmt.Sprintf("%d %x", info.Size(), sha256.Sum256(start)), nil
 }
 
-func answerDisc(_ context.Context, _ model.NodeID, path *string) (*string, error) {
-	fingerprint, err := discFingerprint(*path)
+func (m *discCommand) answerDisc(_ context.Context, _ model.NodeID, path *string) (*string, error) {
+	fingerprint, err := discFingerprint(guestconfig.LocalDiscs(*path, m.cfg.Volumes.Folder()))
+	if id, name := guestconfig.PoolDisc(*path); id != "" && err != nil {
+		err = fmt.Errorf("it has no verified copy of %s; see holdfast iso list", name)
+	}
 	return &fingerprint, err
 }
 
@@ -156,7 +152,8 @@ func (m *discCommand) planChangeDisc(r request) (*plan, error) {
 	p.action, p.result = "eject the disc of "+p.vm, "The CD drive of "+p.vm+" is empty."
 	if asked.Iso != "" {
 		p.command = typed("disc {vm} {iso}")(r)
-		p.action, p.result = "insert "+asked.Iso+" into "+p.vm, p.vm+" has the disc "+asked.Iso+"."
+		_, name := guestconfig.PoolDisc(asked.Iso)
+		p.action, p.result = "insert "+name+" into "+p.vm, p.vm+" has the disc "+name+"."
 	}
 	if err := m.rewrite(r, p, func() (model.Order, error) { return m.writeDisc(id, p.vm, asked.Iso) }); err != nil {
 		return nil, err

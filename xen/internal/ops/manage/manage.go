@@ -118,7 +118,7 @@ func New(cfg Config) *Manager {
 	cfg.Cluster.OnRegister(m.reverter.afterBoot)
 	cluster.Handle(cfg.Cluster, methodDo, m.runner.answerForwarded)
 	cluster.Handle(cfg.Cluster, methodDo2, m.runner.answerForwarded)
-	cluster.Handle(cfg.Cluster, methodDisc, answerDisc)
+	cluster.Handle(cfg.Cluster, methodDisc, m.disc.answerDisc)
 	cluster.Handle(cfg.Cluster, methodReleased, m.forget.answerReleased)
 	cluster.Handle(cfg.Cluster, methodDelete, m.forget.answerDelete)
 	cluster.HandleStream(cfg.Cluster, streamBackup, m.backups.serveBackup)

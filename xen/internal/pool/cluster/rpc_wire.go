@@ -175,6 +175,8 @@ type Readiness struct {
 	BrokenToDo map[string]todo.Item `json:"brokenToDo,omitempty"`
 	// Unprotected are the names of the guests that run on it outside the pool.
 	Unprotected []string `json:"unprotected,omitempty"`
+	// Discs are the IDs of the pool's ISO images that it has.
+	Discs []string `json:"discs,omitempty"`
 }
 
 // Checkpoints says how a guest is stopped for its checkpoints. The fields are those of the operators' API.

@@ -75,6 +75,8 @@ type Inventory struct {
 	hotplugScan time.Time // when the last one ended
 
 	unprotected [model.MaxNode + 1][]string // see Unprotected
+
+	discs map[model.NodeID][]string // see SetDiscs; another host has no entry until it has reported
 }
 
 // Member is what a member had when it last replied.
@@ -91,7 +93,7 @@ type Member struct {
 // New returns an inventory, and registers it with the node and the cluster.
 func New(cfg Config) *Inventory {
 	inv := &Inventory{
-		cfg: cfg, node: cfg.Node, homes: map[homeKey]cluster.HomeState{},
+		cfg: cfg, node: cfg.Node, homes: map[homeKey]cluster.HomeState{}, discs: map[model.NodeID][]string{cfg.Node.Self(): nil},
 		specs: map[model.VMID]parsed{}, fitnessDue: make(chan struct{}, 1), checkDue: make(chan struct{}, 1), changed: func() {},
 	}
 	cfg.Cluster.OnRequest(inv.answer)

@@ -154,8 +154,9 @@ func (inv *Inventory) anyUnbootable() bool {
 
 // Unbootable returns why a host could not restart a VM, according to its last reply, or "". Both are given by name.
 func (inv *Inventory) Unbootable(host, vm string) string {
-	if id := inv.node.FindMember(host); id != inv.node.Self() {
-		return inv.members[id].unbootable[vm]
+	id, reported := inv.node.FindMember(host), inv.unbootable
+	if id != inv.node.Self() {
+		reported = inv.members[id].unbootable
 	}
-	return inv.unbootable[vm]
+	return cmp.Or(reported[vm], inv.lacksDisc(id, vm))
 }

@@ -8,6 +8,7 @@ import (
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/base/capability"
 	"holdfast/xen/internal/core/events"
+	"holdfast/xen/internal/vm/guestconfig"
 )
 
 // Reset destroys the running guest, and has the engine boot it as if it had rebooted. As with Abort, the engine hears of it only when
@@ -37,7 +38,7 @@ func (v *VM) InsertDisc() <-chan error {
 		return done
 	}
 	v.worker.Add(func() {
-		err := d.changeDisc(spec.CDDrives[0].Target)
+		err := d.changeDisc(guestconfig.LocalDiscs(spec.CDDrives[0].Target, v.cfg.Volumes.Folder()))
 		if done <- err; err != nil {
 			v.env.Node.Post(func() { v.env.Say(events.DiscNotChanged, events.Reason(err)) })
 		}

@@ -64,6 +64,11 @@ var routes = map[string]string{
 	"/holdfast.v1.Passwords/ConfirmTOTP": viewers,
 	"/holdfast.v1.Passwords/RemoveTOTP":  viewers,
 
+	"/holdfast.v1.Discs/List":   viewers,
+	"/holdfast.v1.Discs/Begin":  admins,
+	"/holdfast.v1.Discs/Delete": admins,
+	"/v1/disc":                  admins,
+
 	"/holdfast.v1.Operations/List":   viewers,
 	"/holdfast.v1.Operations/Wait":   viewers,
 	"/holdfast.v1.Operations/Cancel": operators,
@@ -142,7 +147,7 @@ var orders = []struct{ field, body, want string }{
 }
 
 func TestTablesAreComplete(t *testing.T) {
-	paths := []string{"/v1/download", "/v1/upload"}
+	paths := []string{"/v1/download", "/v1/upload", "/v1/disc"}
 	protoregistry.GlobalFiles.RangeFilesByPackage("holdfast.v1", func(file protoreflect.FileDescriptor) bool {
 		for i := range file.Services().Len() {
 			service := file.Services().Get(i)

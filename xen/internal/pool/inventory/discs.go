@@ -1,0 +1,32 @@
+package inventory
+
+import (
+	"slices"
+
+	"holdfast/engine/model"
+	"holdfast/xen/internal/core/node"
+	"holdfast/xen/internal/vm/guestconfig"
+)
+
+// SetDiscs records the IDs of the pool's ISO images that this host has.
+func (inv *Inventory) SetDiscs(ids []string) { inv.discs[inv.node.Self()] = ids }
+
+// lacksDisc says that a host lacks one of the pool's images that a VM has in a drive, or returns "". The guest would find that drive
+// empty, and may need it to boot. A host of an earlier release reports no images, and has none.
+func (inv *Inventory) lacksDisc(host model.NodeID, vm string) string {
+	if inv.node.Document(model.DocumentKey{Number: node.DocumentDiscs}).Revision == 0 {
+		return ""
+	}
+	held, reported := inv.discs[host]
+	c := inv.node.Pool().VM(inv.node.FindVM(vm))
+	spec := inv.Spec(c.VM)
+	if !reported || spec == nil || c.Level == model.LevelNone {
+		return ""
+	}
+	for _, drive := range spec.CDDrives {
+		if id, name := guestconfig.PoolDisc(drive.Target); id != "" && !slices.Contains(held, id) {
+			return "it does not have the disc " + name + " (see holdfast iso list, or eject the disc)"
+		}
+	}
+	return ""
+}
