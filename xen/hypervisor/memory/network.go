@@ -99,6 +99,8 @@ type Card struct {
 	led   atomic.Bool // its traffic leaves by way of another host
 	tells atomic.Bool // the host of the twin hears what clients ask
 
+	answered atomic.Uint64 // how many requests
+
 	mu     sync.Mutex
 	passes bool
 	shut   bool
@@ -151,6 +153,7 @@ func (c *Card) Back() error {
 
 // answer tells a client a count.
 func (c *Card) answer(count uint64, client func(uint64)) {
+	c.answered.Add(1)
 	if c.tells.Load() {
 		c.mu.Lock()
 		c.said = append(c.said, binary.LittleEndian.AppendUint64(nil, count))

@@ -43,6 +43,7 @@ type Domain struct {
 	DiskReporter  hypervisor.DiskReporter
 	CacheBypasser hypervisor.CacheBypasser
 	Sleeper       hypervisor.Sleeper
+	TrafficMeter  hypervisor.TrafficMeter
 }
 
 // FullDomain has all of them.
@@ -53,13 +54,14 @@ type FullDomain interface {
 	hypervisor.DiskReporter
 	hypervisor.CacheBypasser
 	hypervisor.Sleeper
+	hypervisor.TrafficMeter
 }
 
 // OfDomain returns the capabilities of d, which may be nil.
 func OfDomain(d hypervisor.Domain) Domain {
 	return Domain{
 		as[hypervisor.Rebooter](d), as[hypervisor.DiscChanger](d), as[hypervisor.DiskReporter](d), as[hypervisor.CacheBypasser](d),
-		as[hypervisor.Sleeper](d),
+		as[hypervisor.Sleeper](d), as[hypervisor.TrafficMeter](d),
 	}
 }
 

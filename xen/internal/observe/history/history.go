@@ -1,9 +1,9 @@
-// Package history keeps each VM's checkpoint pause, added latency and recovery age for the last hour and the last day, for charts.
+// Package history keeps each VM's load, checkpoint pause, added latency and recovery age for the last hour and the last day, for charts.
 //
 // Every 10 s a host samples the VMs that it runs, and sends the samples to their other hosts, so that a VM's history outlives the
 // host that it fails over from. A query merges what all hosts have. A step that nobody measured stays a gap.
 //
-// The history is in memory only, in 28 KiB for each VM that has figures. A mutex guards it. Nothing in the daemon acts on it.
+// The history is in memory only, in 59 KiB for each VM that has figures. A mutex guards it. Nothing in the daemon acts on it.
 //
 // The wiring calls New before it starts the node, and runs Recorder.Run in a goroutine.
 package history
@@ -32,6 +32,8 @@ type Config struct {
 type Recorder struct {
 	cfg  Config
 	node node.Observed
+
+	counters map[vmKey]counters // at the last sample; they belong to Run
 
 	mu     sync.Mutex
 	series map[vmKey]*series
@@ -67,11 +69,11 @@ func New(cfg Config) *Recorder {
 // Run takes samples until the daemon ends.
 func (r *Recorder) Run() {
 	for r.node.Sleep(untilSample(time.Now())) {
-		var byHost map[model.NodeID][]sample
-		if r.node.Inspect(func(s *node.Snapshot) { byHost = r.takeSamples(s); r.prune(s) }) != nil {
+		var subjects []subject
+		if r.node.Inspect(func(s *node.Snapshot) { subjects = r.subjects(s); r.prune(s) }) != nil {
 			return
 		}
-		for host, samples := range byHost {
+		for host, samples := range r.takeSamples(subjects) {
 			// A host that misses a batch has a gap, which the others fill in a query.
 			go func() {
 				_, _ = cluster.Ask[batch, struct{}](r.node.Context(), r.cfg.Cluster, host, methodRecord, &batch{time.Now(), samples}, 0)
@@ -85,15 +87,35 @@ func untilSample(now time.Time) time.Duration {
 	return hour.startOf(hour.stepAt(now.Add(hour.step / 2))).Add(hour.step / 2).Sub(now)
 }
 
-// takeSamples returns the present figures by the hosts that are to keep them, including this one. It is for the loop.
-func (r *Recorder) takeSamples(s *node.Snapshot) map[model.NodeID][]sample {
-	byHost := map[model.NodeID][]sample{}
+// subject is a VM of which this host has figures.
+type subject struct {
+	status.Figures
+	key     vmKey
+	keepers model.NodeSet // the hosts that are to keep its sample, including this one
+}
+
+// subjects is for the loop.
+func (r *Recorder) subjects(s *node.Snapshot) (all []subject) {
 	heard, _ := s.Reach()
 	for _, f := range r.cfg.Status.Figures() {
-		if p := newPoint(&f, time.Now()); !p.empty() {
-			for host := range (f.VM.Hosts() & heard).All() {
-				byHost[host] = append(byHost[host], sample{vmKey{f.VM.VM, s.VMName(f.VM.VM)}, p})
-			}
+		all = append(all, subject{f, vmKey{f.VM.VM, s.VMName(f.VM.VM)}, f.VM.Hosts() & heard})
+	}
+	return all
+}
+
+// takeSamples returns the present figures by the hosts that are to keep them.
+func (r *Recorder) takeSamples(subjects []subject) map[model.NodeID][]sample {
+	byHost, earlier, now := map[model.NodeID][]sample{}, r.counters, time.Now()
+	r.counters = map[vmKey]counters{}
+	for _, vm := range subjects {
+		r.counters[vm.key] = readCounters(&vm.Figures)
+		p := newPoint(&vm.Figures, now)
+		p.addTraffic(earlier[vm.key], r.counters[vm.key])
+		if p.empty() {
+			continue
+		}
+		for host := range vm.keepers.All() {
+			byHost[host] = append(byHost[host], sample{vm.key, p})
 		}
 	}
 	return byHost
@@ -106,6 +128,9 @@ func newPoint(f *status.Figures, now time.Time) point {
 		if ms > 0 { // else there was nothing to measure
 			p.add(figure, float32(ms))
 		}
+	}
+	if f.CPUPercent != nil {
+		p.add(cpuLoad, *f.CPUPercent)
 	}
 	if c := f.Recovery; c != nil && c.AgeMs != nil && c.State != v1.Recovery_PAUSED {
 		p.add(recoveryAge, float32(c.GetAgeMs()))

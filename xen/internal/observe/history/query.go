@@ -119,7 +119,9 @@ func merge(s scale, now time.Time, points []point) *v1.HistoryResponse {
 		p := bySteps[step]
 		shown := &v1.HistoryPoint{
 			Time: timestamppb.New(s.startOf(step)), PauseMs: p.figure(pause), RecoveryAgeMs: p.figure(recoveryAge),
-			AddedLatencyP50Ms: p.figure(latencyP50), AddedLatencyP99Ms: p.figure(latencyP99),
+			AddedLatencyP50Ms: p.figure(latencyP50), AddedLatencyP99Ms: p.figure(latencyP99), CpuPercent: p.figure(cpuLoad),
+			DiskReadBytesPerSecond: p.figure(diskRead), DiskWrittenBytesPerSecond: p.figure(diskWritten),
+			NetworkReceivedBytesPerSecond: p.figure(networkReceived), NetworkSentBytesPerSecond: p.figure(networkSent),
 		}
 		if shown.RecoveryAgeMs != nil {
 			shown.RecoveryTargetMs = new(p.TargetMs)

@@ -6,12 +6,17 @@ import (
 	v1 "holdfast/xen/api/holdfast/v1"
 )
 
-// The figures of a point, in milliseconds. Members exchange them by position, so new ones go at the end.
+// The figures of a point. Members exchange them by position, so new ones go at the end.
 const (
-	pause = iota
+	pause = iota // this and the next three in milliseconds
 	latencyP50
 	latencyP99
 	recoveryAge
+	cpuLoad  // in percent
+	diskRead // this and the next three in bytes per second
+	diskWritten
+	networkReceived
+	networkSent
 	numFigures
 )
 

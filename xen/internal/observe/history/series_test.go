@@ -33,7 +33,7 @@ func TestRingsKeepTheirRangeAndItsGaps(t *testing.T) {
 
 	require.Empty(t, s.hour.until(end.Add(time.Hour)))
 	require.Empty(t, s.day.until(noon), "a clock that was set back shows no future")
-	require.LessOrEqual(t, int(unsafe.Sizeof(point{}))*(len(s.hour.points)+len(s.day.points)), 28<<10)
+	require.LessOrEqual(t, int(unsafe.Sizeof(point{}))*(len(s.hour.points)+len(s.day.points)), 59<<10)
 }
 
 func TestCopiesOfASampleCountOnce(t *testing.T) {

@@ -4,13 +4,18 @@ import (
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/hypervisor"
 )
 
-// Figures are what a status says about the cost of a VM and about its recovery copy. Either may be nil.
+// Figures are the cost of a VM, the state of its recovery copy, and the load of its guest. Each may be nil.
 type Figures struct {
 	VM       pool.Config
 	Cost     *v1.Cost
 	Recovery *v1.Recovery
+
+	Domain        hypervisor.Domain // in which the guest runs on this host
+	CPUPercent    *float32
+	MirroredDisks *hypervisor.Traffic
 }
 
 // Figures returns those that this host measures itself, without building a status. A recovery copy is measured by the VM's host,
@@ -25,9 +30,33 @@ func (r *Reporter) Figures() (all []Figures) {
 		if c.Recovery != model.NoNode && (c.Primary == w.self || c.Recovery == w.self && !w.heard.Has(c.Primary)) {
 			f.Recovery = r.Recovery(&c)
 		}
-		if f.Cost != nil || f.Recovery != nil {
+		if c.Primary == w.self {
+			w.addLoad(&f)
+		}
+		if f.Cost != nil || f.Recovery != nil || f.Domain != nil {
 			all = append(all, f)
 		}
 	}
 	return all
+}
+
+// addLoad adds the figures of a VM's guest, if that runs on this host.
+func (w *view) addLoad(f *Figures) {
+	v := w.cfg.Guests.Find(f.VM.VM)
+	if v == nil {
+		return
+	}
+	if f.Domain = v.State().Domain; f.Domain == nil {
+		return
+	}
+	if disks := v.Volume(); disks != nil {
+		f.MirroredDisks = new(disks.Traffic())
+	}
+	load, spec := w.cfg.Inventory.Load(), w.cfg.Inventory.Spec(f.VM.VM)
+	if load == nil || spec == nil || spec.VCPUs == 0 {
+		return
+	}
+	if busy, measured := load.Domains[v.Definition().Name]; measured {
+		f.CPUPercent = new(min(100*busy/float32(spec.VCPUs), 100))
+	}
 }

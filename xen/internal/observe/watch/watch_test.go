@@ -299,7 +299,10 @@ func TestHistorySurvivesAFailover(t *testing.T) {
 		require.NotNil(t, last.RecoveryAgeMs)
 		require.EqualValues(t, 10_000, last.GetRecoveryTargetMs())
 		require.Empty(t, before.Missing)
-		require.Empty(t, history("plain", v1.HistoryRequest_HOUR).Points)
+		for _, p := range history("plain", v1.HistoryRequest_HOUR).Points {
+			require.Nil(t, p.PauseMs)
+			require.Nil(t, p.RecoveryAgeMs)
+		}
 
 		pool.A.PowerOff()
 		time.Sleep(30 * time.Second)

@@ -14,6 +14,7 @@ import (
 	"holdfast/xen/disk/layout"
 	"holdfast/xen/disk/nbd"
 	"holdfast/xen/disk/sums"
+	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/vm/vmenv"
 )
@@ -105,6 +106,9 @@ func (v *Volume) Withdraw() {
 	v.EpochKnown() // the frontend is closed, so this only disconnects those at the gate
 }
 
+// Traffic returns what the VM's domains on this host have read and written, through emulated and paravirtual devices alike.
+func (v *Volume) Traffic() hypervisor.Traffic { return v.traffic }
+
 // receive runs on the client's goroutine. The checksums are computed here, outside the loop and while the data is in the processor's cache.
 func (f *frontend) receive(index int, q *nbd.Request, alone bool) {
 	stall := &f.v.env.Stall
@@ -124,6 +128,12 @@ func (f *frontend) receive(index int, q *nbd.Request, alone bool) {
 
 // add passes a request to the engine, unless it is a read that cannot wait for Serve.
 func (f *frontend) add(r *request) {
+	switch r.Op {
+	case nbd.Read:
+		f.v.traffic.In += uint64(r.Length)
+	case nbd.Write:
+		f.v.traffic.Out += uint64(r.Length)
+	}
 	if f.closed || r.Op != nbd.Read || !f.readEarly(r) {
 		f.queue(r)
 	}

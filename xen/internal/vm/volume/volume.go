@@ -51,6 +51,7 @@ type Volume struct {
 	inFlight atomic.Int32 // operations from start
 	payloads payloads
 	front    *frontend // of the instance or of a paused domain; nil: the disks are not offered
+	traffic  hypervisor.Traffic
 	gate     epochGate
 	bypass   bypassState
 	offline  offlineGuard

@@ -1,4 +1,4 @@
-// A line chart of durations over time. Where nothing was measured, the line has a gap.
+// A line chart over time. Where nothing was measured, the line has a gap.
 
 import { h } from "../core/dom.js";
 import { redraw } from "../core/redraw.js";
@@ -11,7 +11,9 @@ import { sized } from "./sized.js";
  * @typedef {object} Chart
  * @property {string} title
  * @property {string} meaning
- * @property {{name: string, points: Point[]}[]} series at most two; values are in milliseconds
+ * @property {{name: string, points: Point[]}[]} series at most two
+ * @property {(value: number) => string} [format] of its values; the default is for milliseconds
+ * @property {number} [least] that its axis reaches, so that noise does not look like load
  * @property {number} [target]
  * @property {number} start
  * @property {number} end
@@ -19,14 +21,14 @@ import { sized } from "./sized.js";
  */
 
 const height = 150;
-const margin = { top: 10, right: 6, bottom: 22, left: 54 };
+const margin = { top: 10, right: 6, bottom: 22, left: 72 };
 
 /** The time under the pointer, which all charts mark. @type {number | undefined} */
 let pointedAt;
 
 /** @param {Chart} data */
 export function chart(data) {
-  const { title, meaning, series, target, stepMs } = data;
+  const { title, meaning, series, target, stepMs, format = duration } = data;
   const legend = series.map(({ name, points }, i) => {
     const point = nearest(points, pointedAt ?? data.end, pointedAt === undefined ? 2.5 * stepMs : stepMs);
     return h(
@@ -34,7 +36,7 @@ export function chart(data) {
       null,
       h("span.swatch", { class: `series${i}` }),
       name,
-      h("strong", null, point ? duration(point.value) : "–"),
+      h("strong", null, point ? format(point.value) : "–"),
     );
   });
   return h(
@@ -45,7 +47,7 @@ export function chart(data) {
       "p.legend",
       null,
       legend,
-      target ? h("span", null, h("span.swatch.target"), "Target", h("strong", null, duration(target))) : null,
+      target ? h("span", null, h("span.swatch.target"), "Target", h("strong", null, format(target))) : null,
     ),
     sized(`chart ${title}`, (width) => plot(data, width)),
   );
@@ -65,15 +67,15 @@ function nearest(points, time, withinMs) {
  * The text alternative of a chart.
  * @param {Chart} data
  */
-function describe({ title, series, target, start, end, stepMs }) {
+function describe({ title, series, target, start, end, stepMs, format = duration }) {
   const parts = series.map(({ name, points }) => {
     if (points.length === 0) return `${name}: not measured.`;
     const values = points.map(({ value }) => value);
     const gaps = runs(points, stepMs).length - 1;
-    const range = `from ${duration(Math.min(...values))} to ${duration(Math.max(...values))}, last ${duration(values[values.length - 1])}`;
+    const range = `from ${format(Math.min(...values))} to ${format(Math.max(...values))}, last ${format(values[values.length - 1])}`;
     return `${name}: ${range}${gaps > 0 ? `, gaps: ${gaps}` : ""}.`;
   });
-  return [`${title} over the last ${duration(end - start)}.`, ...parts, target ? `Target: ${duration(target)}.` : ""]
+  return [`${title} over the last ${duration(end - start)}.`, ...parts, target ? `Target: ${format(target)}.` : ""]
     .join(" ")
     .trim();
 }
@@ -83,9 +85,9 @@ function describe({ title, series, target, start, end, stepMs }) {
  * @param {number} width
  */
 function plot(data, width) {
-  const { series, target = 0, start, end, stepMs } = data;
+  const { series, target = 0, least = 0, start, end, stepMs, format = duration } = data;
   const values = series.flatMap(({ points }) => points.map(({ value }) => value));
-  const ticks = valueTicks(Math.max(1.05 * target, ...values));
+  const ticks = valueTicks(Math.max(1.05 * target, least, ...values));
   const [left, right, bottom] = [margin.left, width - margin.right, height - margin.bottom];
   const x = (/** @type {number} */ time) =>
     left + Math.max(0, Math.round(((time - start) / (end - start)) * (right - left) * 10) / 10);
@@ -103,7 +105,7 @@ function plot(data, width) {
     { width, height, role: "img", "aria-label": describe(data), onpointermove: point, onpointerleave: point },
     ticks.map((tick) => [
       h("path.grid", { d: `M${left} ${Math.round(y(tick)) + 0.5}H${right}` }),
-      values.length > 0 && h("text.end", { x: left - 8, y: y(tick) + 4 }, tick === 0 ? "0" : duration(tick)),
+      values.length > 0 && h("text.end", { x: left - 8, y: y(tick) + 4 }, tick === 0 ? "0" : format(tick)),
     ]),
     timeTicks(start, end, (right - left) / 52).map(
       (time) => x(time) < right - 14 && h("text.middle", { x: x(time), y: height - 5 }, shortClock(time)),

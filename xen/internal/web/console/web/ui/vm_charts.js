@@ -1,16 +1,30 @@
-// The charts of what protection costs a VM, and of the age of its recovery copy.
+// The charts of a VM's load, of what protection costs it, and of the age of its recovery copy.
 
 import { call } from "../core/api.js";
 import { h } from "../core/dom.js";
 import { every, resource } from "../core/resource.js";
 import { list } from "../model/format.js";
 import { chart } from "./chart.js";
-import { card, empty, loaded, notice, prose, segments } from "./parts.js";
+import { card, loaded, notice, prose, segments } from "./parts.js";
 
 const leastSteps = 30;
 
 /** @type {API.HistoryRequest_Range} */
 let range = "HOUR";
+
+/** @param {number} value */
+const percent = (value) => `${Math.round(value)} %`;
+
+/**
+ * Its units are decimal, so that the ticks of an axis are round.
+ * @param {number} value
+ */
+function byteRate(value) {
+  const units = ["B/s", "kB/s", "MB/s", "GB/s"];
+  let unit = 0;
+  for (; value >= 999.5 && unit < units.length - 1; unit++) value /= 1000;
+  return `${Number(value.toPrecision(3))} ${units[unit]}`;
+}
 
 /** @param {API.VM} vm */
 export function vmCharts(vm) {
@@ -55,13 +69,20 @@ function charts(vm, { start = "", end = "", stepSeconds, points, missing }) {
   const age = series("Age", (point) => point.recoveryAgeMs?.max);
   const hasCost = vm.level === "ft" || pause.points.length > 0;
   const hasRecovery = vm.recovery !== undefined || age.points.length > 0;
-  if (!hasCost && !hasRecovery) {
-    return empty(
-      "Nothing to chart",
-      `At level ${vm.level}, no checkpoint pauses the VM or delays its replies. It has no recovery copy.`,
-    );
-  }
+  const cpu = [series("Load", (point) => point.cpuPercent?.mean)];
+  const disk = [
+    series("Read", (point) => point.diskReadBytesPerSecond?.mean),
+    series("Written", (point) => point.diskWrittenBytesPerSecond?.mean),
+  ];
+  const network = [
+    series("Received", (point) => point.networkReceivedBytesPerSecond?.mean),
+    series("Sent", (point) => point.networkSentBytesPerSecond?.mean),
+  ];
+  const traffic = { ...axis, format: byteRate, least: 1000 };
   return [
+    chart({ ...axis, title: "CPU", meaning: "How busy its vCPUs are", series: cpu, format: percent, least: 100 }),
+    chart({ ...traffic, title: "Disk", meaning: "All its disks, without replication", series: disk }),
+    chart({ ...traffic, title: "Network", meaning: "All its NICs, without replication", series: network }),
     hasCost && [
       chart({ ...axis, title: "Pause", meaning: "How long a checkpoint stops the VM, which is a part of its cost", series: [pause] }),
       chart({
