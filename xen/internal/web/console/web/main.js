@@ -27,6 +27,7 @@ const pages = new Map(
   Object.entries({
     "": poolPage,
     guests: guestsPage,
+    discs: lazy("ISO images", "guests", async () => (await import("./pages/discs.js")).discsPage),
     "vm/*": vmPage,
     "screen/*": guestConsolePage("screen"),
     "serial/*": guestConsolePage("serial"),
@@ -36,14 +37,21 @@ const pages = new Map(
     settings: notificationsPage,
     "settings/access": accessPage,
     "settings/doctor": doctorPage,
-    "settings/checklist": checklistPage,
+    "settings/checklist": lazy("Checklist", "settings", async () => (await import("./pages/checklist.js")).checklistPage),
   }),
 );
 
-/** @param {import("./core/live.js").Pool} pool */
-function checklistPage(pool) {
-  const script = resource("checklist script", 0, () => import("./pages/checklist.js"));
-  return script.data?.checklistPage(pool) ?? { title: "Checklist", section: "settings", content: loaded(script, () => null) };
+/**
+ * Returns a page whose script is loaded when it is first shown.
+ * @param {string} title
+ * @param {string} section
+ * @param {() => Promise<(pool: import("./core/live.js").Pool) => import("./ui/shell.js").Page>} load
+ */
+function lazy(title, section, load) {
+  return (/** @type {import("./core/live.js").Pool} */ pool) => {
+    const script = resource(`page ${title}`, 0, load);
+    return script.data?.(pool) ?? { title, section, content: loaded(script, () => null) };
+  };
 }
 
 /** @param {string} selector of an element of index.html */

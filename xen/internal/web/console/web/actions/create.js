@@ -1,15 +1,39 @@
 // Creating a VM.
 
+import { call } from "../core/api.js";
+import { resource } from "../core/resource.js";
 import { levelLabel, levels } from "../model/states.js";
 import { dryRun } from "./operation.js";
 
-/** @type {import("./fields.js").Field} */
-export const isoField = {
-  name: "iso",
-  label: "ISO image",
-  hint: "Its path on the hosts. Both of the VM's hosts need it there.",
-  attributes: { placeholder: "/srv/iso/debian.iso" },
-};
+const poolImages = () => resource("disc choices", 0, () => call("Discs/List", {}));
+
+/**
+ * The getters run only while a dialog shows these fields, so each dialog loads the list once.
+ * @type {import("./fields.js").Field[]}
+ */
+export const discFields = [
+  {
+    name: "image",
+    label: "ISO image",
+    get hint() {
+      return poolImages().error ?? "To add one, go to VMs, ISO images.";
+    },
+    get options() {
+      const uploaded = poolImages().data?.discs.filter(({ sha256 }) => sha256) ?? [];
+      return [{ path: "", name: "None" }, ...uploaded].map(({ path, name }) => /** @type {[string, string]} */ ([path, name]));
+    },
+  },
+  { name: "iso", label: "Or a file that both hosts have", attributes: { placeholder: "/srv/iso/debian.iso" } },
+];
+
+/**
+ * Returns the path that those fields name, or "".
+ * @param {import("./dialog.js").Values} values
+ */
+export function chosenDisc({ image, iso }) {
+  if (image && iso.trim()) throw new Error("Choose an ISO image or give a file, but not both.");
+  return image || iso.trim();
+}
 
 /**
  * @param {string} name
@@ -40,21 +64,32 @@ export function createVM({ members }) {
         ["windows", "Windows"],
       ],
     },
-    isoField,
+    ...discFields,
     amount("disk", "Disk in GiB", 20, "any"),
     amount("memory", "Memory in GiB", 2, "any"),
     amount("vcpus", "vCPUs", 1, 1),
     { name: "level", label: "Level", value: "ha", options: levels.map((level) => [level, levelLabel(level)]) },
     { name: "on", label: "Host", options: hosts },
+    {
+      name: "firmware",
+      label: "Firmware",
+      options: [
+        ["", "Automatic"],
+        ["bios", "BIOS"],
+        ["uefi", "UEFI"],
+      ],
+    },
     { name: "bridge", label: "Bridge", attributes: { placeholder: "The host's default" } },
+    { name: "vlan", label: "VLAN", type: "number", attributes: { placeholder: "None", min: 1, max: 4094 } },
   ];
   const mebibytes = (/** @type {string} */ gibibytes) => Math.ceil(Number(gibibytes) * 1024);
   return {
     ...{ id: "create", command: "create_vm", title: "Create a VM", verb: "Create", fields },
-    check: ({ vm, os, iso, disk, memory, vcpus, level, on, bridge }) =>
+    check: ({ vm, os, image, iso, disk, memory, vcpus, level, on, firmware, bridge, vlan }) =>
       dryRun({
         createVm: {
-          ...{ vm: vm.trim(), os, iso: iso.trim(), level, on, bridges: [bridge.trim()] },
+          ...{ vm: vm.trim(), os, iso: chosenDisc({ image, iso }), level, on, firmware },
+          ...{ bridges: [bridge.trim()], vlans: vlan ? [Number(vlan)] : [] },
           ...{ diskBytes: [String(mebibytes(disk) * 2 ** 20)], memoryMib: mebibytes(memory), vcpus: Number(vcpus) },
         },
       }),

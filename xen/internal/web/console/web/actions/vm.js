@@ -2,7 +2,7 @@
 
 import { bytes } from "../model/format.js";
 import { levelMeaning } from "../model/states.js";
-import { isoField } from "./create.js";
+import { chosenDisc, discFields } from "./create.js";
 import { dryRun } from "./operation.js";
 import { settingField } from "./setting_fields.js";
 
@@ -80,10 +80,12 @@ export function reboot(vm) {
 
 /** @param {API.VM} vm */
 export function insertDisc(vm) {
-  const fields = [{ ...isoField, value: vm.disc, attributes: { ...isoField.attributes, required: true } }];
-  return about(vm, "change_disc", { id: "insert-disc", title: `Disc of ${vm.name}`, verb: "Insert", role: "admin", fields }, ({ iso }) => ({
-    changeDisc: { vm: vm.name, iso: iso.trim() },
-  }));
+  const title = `Disc of ${vm.name}`;
+  return about(vm, "change_disc", { id: "insert-disc", title, verb: "Insert", role: "admin", fields: discFields }, (values) => {
+    const iso = chosenDisc(values);
+    if (!iso) throw new Error("Choose an ISO image.");
+    return { changeDisc: { vm: vm.name, iso } };
+  });
 }
 
 /** @param {API.VM} vm */
