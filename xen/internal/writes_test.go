@@ -58,6 +58,12 @@ var writers = map[string]map[string]int{
 	"the pool's ISO images, in folders of their own": {
 		"xen/internal/pool/discs/store.go": 3,
 	},
+	"the set-up service's files in /etc, under fixed names, and the programs that it runs": {
+		"xen/internal/base/cabling/assign.go":   2,
+		"xen/internal/ops/setup/certificate.go": 1,
+		"xen/internal/ops/setup/debian.go":      3,
+		"xen/internal/ops/setup/finish.go":      2,
+	},
 	"backups": {
 		"cmd/holdfast/operate/backup_file.go": 5,
 		"xen/internal/pool/backup/folder.go":  4,

@@ -164,7 +164,7 @@ func (m *Manager) Invite(ctx context.Context, r *v1.InviteRequest) (*v1.InviteRe
 	if role != member.Host && role != member.Witness {
 		return nil, fmt.Errorf("there is no role %q: use host or witness", r.Role)
 	}
-	token, err := m.cfg.Cluster.Invite(ctx, role, r.Name)
+	token, err := m.invite(ctx, role, r)
 	switch {
 	case errors.As(err, new(cluster.RefusedError)):
 		return nil, fmt.Errorf("%w: %w", api.ErrRefused, err)
@@ -175,6 +175,22 @@ func (m *Manager) Invite(ctx context.Context, r *v1.InviteRequest) (*v1.InviteRe
 		m.cfg.Events.Action(author, "", "", "%s invited a machine to join the pool as %s.", author, strings.TrimSpace(r.Role+" "+r.Name))
 	}
 	return &v1.InviteResponse{Token: token}, nil
+}
+
+// invite first frees the name, if the request asks for that.
+func (m *Manager) invite(ctx context.Context, role member.Role, r *v1.InviteRequest) (token string, err error) {
+	if r.Replace {
+		if role != member.Host {
+			return "", cluster.RefusedError("only a host can replace a member; a lost witness has to leave first")
+		}
+		renamed, err := m.cfg.Cluster.FreeName(ctx, r.Name)
+		if err != nil {
+			return "", err
+		}
+		author := api.GiverOf(ctx).Name
+		m.cfg.Events.Action(author, "", renamed, "%s renamed the unreachable host %s to %s, in order to replace it.", author, r.Name, renamed)
+	}
+	return m.cfg.Cluster.Invite(ctx, role, r.Name)
 }
 
 // Halt sets a breakpoint, and returns when the VM has reached it.
