@@ -149,6 +149,8 @@ func (w *world) expand(at *machine, word string) (string, error) {
 			return path, nil
 		}
 		return path, os.WriteFile(path, memory.DiscImage(word), 0o600)
+	case suffix == "image":
+		return strings.TrimSuffix(word, suffix) + "iso", nil
 	case suffix == "toml":
 		return w.policyFile(word)
 	case suffix == "operation":

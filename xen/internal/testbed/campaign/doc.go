@@ -84,7 +84,7 @@
 // copy that waits for a choice, or was its origin. A step that does not apply is skipped, so any subset of a plan is a plan. In a command,
 // b.former is the name that b had before it was reinstalled, and @FILE is the path of a file. A FILE is a volume, db.volume for the one
 // that db was defined with, or a path such as copies--db--data in the folder for copies. db.operation is the ID of the newest
-// operation on db.
+// operation on db. os.image is the name os.iso of one of the pool's images, whereas os.iso is the path of a file.
 //
 //	wait TIME, finish, interrupt      let time pass; wait for the commands in the background; press Ctrl-C in them
 //	latency TIME TIME                 that of links, and of disks

@@ -11,7 +11,7 @@ import (
 var episodes = []func(*author){
 	outage, outage, stopAndStart, stopAndStart, migrate, migrate, changeLevel, maintain, moveCopy, grow, changeDisks, editFromDom0, editFromDom0,
 	backUpAndRestore, forget, newVM, importVM, reinstall, reinstall, replaceMember, forceStart, overrideQuorum, recoveryCopy, loseSite, loseSite,
-	createVM, deleteVM, reboot, policies, settings, settings, drill, upgrade, powerDown,
+	createVM, uploadISO, deleteVM, reboot, policies, settings, settings, drill, upgrade, powerDown,
 	scheduleBackups, qualify, backUpAndRestore,
 	foreignFiles, foreignFiles, loseRename, renameDevices, renameDevices, renameDevices, returnToReusedVolume, restoreHost, corruptBlock,
 	twoOperators, twoOperators, addTwice, wrongDisk, wrongCommand, busyProbe, busyProbe,
@@ -220,9 +220,25 @@ func createVM(a *author) {
 	}
 }
 
-func (a *author) createNew() {
+// uploadISO repeats its upload, which resumes one that was interrupted.
+func uploadISO(a *author) {
+	for range 2 {
+		a.run("any", "iso upload install.iso --name os.image")
+	}
+	a.addVM()
+	a.createFrom("os.image")
+	a.run("any", "iso list")
+	if a.chance(0.5) {
+		a.run("any", "disc VM --eject")
+	}
+	a.run("any", "iso delete os.image")
+}
+
+func (a *author) createNew() { a.createFrom("install.iso") }
+
+func (a *author) createFrom(disc string) {
 	i := a.IntN(len(a.hosts))
-	a.run("any", "create VM --iso install.iso --disk 256K --memory 64M --level %s --on %s --second %s", a.level(), a.hosts[i], a.hosts[(i+1)%len(a.hosts)])
+	a.run("any", "create VM --iso "+disc+" --disk 256K --memory 64M --level %s --on %s --second %s", a.level(), a.hosts[i], a.hosts[(i+1)%len(a.hosts)])
 }
 
 // deleteVM gives the name to a new VM, which must not see the old data.
