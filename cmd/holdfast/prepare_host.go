@@ -14,6 +14,7 @@ import (
 	"holdfast/cmd/internal/hostprep"
 	"holdfast/cmd/internal/program"
 	"holdfast/reports/textfile"
+	"holdfast/xen/member"
 )
 
 func (a *app) prepareHostCommand() *cobra.Command {
@@ -37,7 +38,7 @@ change the network's configuration, it says why and leaves it alone.`,
 				if options.Password, err = a.readSetupPassword(); err != nil {
 					return err
 				}
-				if err := hostprep.CheckPassword(options.Password); err != nil {
+				if err := member.CheckPassword(options.Password); err != nil {
 					return err
 				}
 			}

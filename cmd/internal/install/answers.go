@@ -10,10 +10,10 @@ import (
 
 	"github.com/pelletier/go-toml/v2"
 
-	"holdfast/cmd/internal/hostprep"
 	"holdfast/cmd/internal/program"
 	"holdfast/cmd/internal/storage"
 	"holdfast/reports/textfile"
+	"holdfast/xen/member"
 )
 
 const (
@@ -102,7 +102,7 @@ var (
 )
 
 func (a *answers) check() error {
-	problems := []error{checkRole(a.Role), checkName(a.Name), hostprep.CheckPassword(a.Password), a.Network.check()}
+	problems := []error{checkRole(a.Role), checkName(a.Name), member.CheckPassword(a.Password), a.Network.check()}
 	require := func(valid bool, problem string) {
 		if !valid {
 			problems = append(problems, errors.New(problem))

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"strings"
 
-	"holdfast/cmd/internal/hostprep"
 	"holdfast/cmd/internal/storage"
+	"holdfast/xen/member"
 )
 
 // Console is a screen with a keyboard, or a serial line.
@@ -259,7 +259,7 @@ func (q *interview) readPassword() (err error) {
 	if q.Password, err = q.readLine("Password"); err != nil {
 		return err
 	}
-	if err := hostprep.CheckPassword(q.Password); err != nil {
+	if err := member.CheckPassword(q.Password); err != nil {
 		return err
 	}
 	again, err := q.readLine("Password again")

@@ -113,7 +113,7 @@ func (s *session) exclusively(work func() error) (err error) {
 		return err
 	}
 	if s.shared.has(markInstalled) {
-		s.console.say("The system above is installed, and this console changes nothing more.")
+		s.console.say("Another console has installed the system, so this one changes nothing.")
 	} else {
 		s.Uninterrupted(func() { err = work() })
 	}

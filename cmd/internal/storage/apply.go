@@ -137,7 +137,8 @@ func (p *Plan) writeTable(run program.Runner, t target) error {
 		return err
 	}
 	settle(run)
-	return run.Do("partx", "--update", t.Path) // sfdisk succeeds even if the kernel keeps the old table
+	// sfdisk succeeds even if the kernel keeps the old table. Without a range, partx misses a partition that follows unused numbers.
+	return run.Do("partx", "--update", "--nr", fmt.Sprint("1:", copiesPartition), t.Path)
 }
 
 // table returns the script for sfdisk.

@@ -1,7 +1,6 @@
 package storage
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/binary"
 	"encoding/json"
@@ -78,13 +77,16 @@ func surveyDisk(run program.Runner, b blockDevice) Disk {
 		d.Unavailable = "it is in use"
 		return d
 	}
-	zeros, err := endsAreZero(d)
+	ends, err := readEnds(d)
 	if err != nil && b.Type != "rom" { // the last sectors of a disc are often unreadable
 		d.Unavailable = "it cannot be read"
 		return d
 	}
-	if !zeros {
+	if ends != "" && ends != bootNextDevice {
 		d.Volumes = surveyVolumes(run, b)
+	}
+	if len(b.Children) == 0 && strings.Contains(ends, nameCopies) && d.Volumes[0].Type == "" {
+		d.Volumes[0].Doubt = "a damaged partition table names Holdfast's copies"
 	}
 	switch {
 	case slices.ContainsFunc(d.Volumes, Volume.HasAnswers):
@@ -102,20 +104,14 @@ func surveyDisk(run program.Runner, b blockDevice) Disk {
 // HasAnswers reports whether the volume has the label AnswerLabel.
 func (v Volume) HasAnswers() bool { return strings.EqualFold(v.Label, AnswerLabel) }
 
-// endsAreZero looks at the first and the last MiB, where partition tables, file systems and RAID have their signatures.
-func endsAreZero(d Disk) (bool, error) {
+// readEnds returns the first and the last MiB of a disk, where partition tables, file systems and RAID have their signatures.
+// It leaves out all zeros, which also turns the UTF-16 of partitions' names into ASCII.
+func readEnds(d Disk) (string, error) {
 	length := min(mib, d.Bytes)
-	for _, offset := range []int64{0, d.Bytes - length} {
-		data, err := readAt(d.Path, offset, length)
-		if err != nil {
-			return false, err
-		}
-		data = bytes.TrimPrefix(data, []byte(bootNextDevice))
-		if bytes.Count(data, []byte{0}) != len(data) {
-			return false, nil
-		}
-	}
-	return true, nil
+	first, firstErr := readAt(d.Path, 0, length)
+	last, lastErr := readAt(d.Path, d.Bytes-length, length)
+	data := slices.DeleteFunc(append(first, last...), func(b byte) bool { return b == 0 })
+	return string(data), errors.Join(firstErr, lastErr)
 }
 
 func readAt(path string, offset, length int64) ([]byte, error) {
