@@ -206,6 +206,8 @@ debian-test-deps:
 	command -v npm >/dev/null || missing="$$missing npm"; \
 	command -v mandoc >/dev/null || missing="$$missing mandoc"; \
 	command -v restic >/dev/null || missing="$$missing restic"; \
+	[ -x /sbin/mkfs.xfs ] && [ -x /sbin/mkfs.ext4 ] && [ -x /sbin/sfdisk ] || missing="$$missing xfsprogs e2fsprogs fdisk"; \
+	command -v mksquashfs >/dev/null || missing="$$missing squashfs-tools"; \
 	[ -x /lib/nut/dummy-ups ] || missing="$$missing nut-server nut-client"; \
 	command -v ovsdb-tool >/dev/null || missing="$$missing openvswitch-common"; \
 	[ -n "$$missing" ] || exit 0; \
