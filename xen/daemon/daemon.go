@@ -40,6 +40,7 @@ func Run(ctx context.Context, cfg Config) error {
 	go d.placement.Run()
 	go d.status.Run()
 	go d.manager.ContinueChoices()
+	go d.manager.ContinueRestarts()
 	go d.overrides.Run()
 	go d.rpo.Run()
 	go d.backups.Run()

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
@@ -21,8 +22,8 @@ import (
 )
 
 const configHelp = `Shows the configuration of a protected VM and its pending changes, or changes it. A change takes effect at the next
-"holdfast start", so stop the VM and start it. A reboot of the guest, a migration and a failover keep the present
-configuration. Each command adds to the pending changes.
+"holdfast start", or now with --restart, which shuts the VM down and starts it. A reboot of the guest, a migration and
+a failover keep the present configuration. Each command adds to the pending changes.
 
   memory, maxmem    a size such as 4G, or a number of MiB
   vcpus, maxvcpus   a number
@@ -35,11 +36,13 @@ The data of a removed disk is kept. Confirm the removal by typing the VM's name,
 func configCommand(t Terminal) *cobra.Command {
 	o, change := ordering{asking: asking{Terminal: t}}, &v1.Configure{}
 	var from, confirm string
-	var addDisks []string
+	var addDisks, setNICs []string
+	var timeout time.Duration
 	var pending bool
 	cmd := &cobra.Command{
 		Use: "config VM [KEY=VALUE...]", Short: "Show or change the configuration of a VM", Long: configHelp,
-		Example: "  holdfast config db\n  holdfast config db memory=4G vcpus=2\n  holdfast config db --add-nic bridge=xenbr1 --add-disk xvdb=20G",
+		Example: "  holdfast config db\n  holdfast config db memory=4G vcpus=2\n  holdfast config db --add-nic bridge=xenbr1 --add-disk xvdb=20G\n" +
+			"  holdfast config db --set-nic 0,vlan=30 --restart",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
 				return fmt.Errorf("config takes a VM: holdfast %s", cmd.Use)
@@ -47,8 +50,15 @@ func configCommand(t Terminal) *cobra.Command {
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			if err := cmp.Or(parseSizes(change, args[1:]), parseNewDisks(change, addDisks)); err != nil {
+			if err := cmp.Or(parseSizes(change, args[1:]), parseNewDisks(change, addDisks), parseNICChanges(change, setNICs)); err != nil {
 				return err
+			}
+			r := &v1.DoRequest{Order: &v1.DoRequest_Configure{Configure: change}}
+			if r.ShutdownSeconds, err = shutdownSeconds(cmd, timeout); err != nil {
+				return err
+			}
+			if r.ShutdownSeconds != nil && !change.Restart {
+				return errors.New("--timeout needs --restart")
 			}
 			if o.remote != nil && slices.ContainsFunc(change.AddDisks, func(d *v1.NewDisk) bool { return d.Device != "" }) {
 				return o.requireLocal("--add-disk with a path")
@@ -70,7 +80,7 @@ func configCommand(t Terminal) *cobra.Command {
 				}
 			}
 			change.Vm = args[0]
-			return o.configure(cmd.Context(), change, confirm)
+			return o.configure(cmd.Context(), r, confirm)
 		},
 	}
 	o.flags(cmd)
@@ -79,9 +89,12 @@ func configCommand(t Terminal) *cobra.Command {
 	f.BoolVar(&change.Discard, "discard", false, "drop the pending changes")
 	f.StringVar(&from, "from", "", "replace the configuration with this `FILE`, xl.cfg(5)")
 	f.StringArrayVar(&change.AddNics, "add-nic", nil, "add a NIC with these `OPTIONS`, such as bridge=xenbr1,vlan=30")
+	f.StringArrayVar(&setNICs, "set-nic", nil, "change the network of a `NIC` and keep its MAC address, as in 0,bridge=xenbr1,vlan=30 or 0,vlan=none; the NIC new adds one")
 	f.StringArrayVar(&change.RemoveNics, "remove-nic", nil, "remove the `NIC` with this number or MAC address")
 	f.StringArrayVar(&addDisks, "add-disk", nil, "add a `DISK`: a blank one as xvdb=20G, or a device with its data as xvdb=/dev/vg/data")
 	f.StringArrayVar(&change.RemoveDisks, "remove-disk", nil, "remove the disk with this `NAME`, and keep its data")
+	f.BoolVar(&change.Restart, "restart", false, "apply all pending changes now: shut the VM down, and start it")
+	f.DurationVar(&timeout, "timeout", 0, "with --restart, how long the guest may take to shut down before it is destroyed (default: its shutdown-timeout)")
 	f.StringVar(&confirm, "confirm", "", "the VM's name, to confirm the removal of a disk without a prompt")
 	return cmd
 }
@@ -129,6 +142,42 @@ func parseNewDisks(change *v1.Configure, given []string) (err error) {
 	return nil
 }
 
+func parseNICChanges(change *v1.Configure, given []string) error {
+	for _, arg := range given {
+		which, options, _ := strings.Cut(arg, ",")
+		if which == "" || options == "" || strings.Contains(which, "=") {
+			return fmt.Errorf("%q is not valid for --set-nic; name a NIC and its network, as in 0,bridge=xenbr1,vlan=30", arg)
+		}
+		nic := &v1.NICChange{}
+		if which != "new" {
+			nic.Nic = which
+		}
+		setBridge := func(name string) error {
+			nic.Bridge = &name
+			return nil
+		}
+		if err := assign(strings.Split(options, ","), assignment{"bridge", setBridge}, assignment{"vlan", parseNICVLAN(nic)}); err != nil {
+			return err
+		}
+		change.SetNics = append(change.SetNics, nic)
+	}
+	return nil
+}
+
+func parseNICVLAN(nic *v1.NICChange) func(string) error {
+	return func(value string) error {
+		if value == "none" {
+			value = "0"
+		}
+		id, err := strconv.ParseUint(value, 10, 32)
+		if err != nil {
+			return errors.New("use a number from 1 to 4094, or none")
+		}
+		nic.Vlan = new(uint32(id))
+		return nil
+	}
+}
+
 // showConfig prints nothing but the configuration on standard output, so that it can be saved and edited.
 func (o *ordering) showConfig(ctx context.Context, vm string, pending bool) error {
 	r, err := o.client().Do(ctx, connect.NewRequest(&v1.DoRequest{Order: &v1.DoRequest_ShowConfig{ShowConfig: &v1.AboutVM{Vm: vm}}}))
@@ -155,10 +204,10 @@ func (o *ordering) showConfig(ctx context.Context, vm string, pending bool) erro
 }
 
 // configure sends a change, and asks for the VM's name if the daemon finds that the change removes a disk.
-func (o *ordering) configure(ctx context.Context, change *v1.Configure, confirm string) error {
+func (o *ordering) configure(ctx context.Context, r *v1.DoRequest, confirm string) error {
 	ctx, cancel := o.limited(ctx)
 	defer cancel()
-	r := &v1.DoRequest{Order: &v1.DoRequest_Configure{Configure: change}}
+	change := r.GetConfigure()
 	answer, err := o.give(ctx, r)
 	if err == nil && answer.Code == "NOT_CONFIRMED" {
 		consequence := cmp.Or(answer.Impact, answer.Text) // an earlier release has only the text
@@ -172,6 +221,9 @@ func (o *ordering) configure(ctx context.Context, change *v1.Configure, confirm 
 	}
 	if err != nil {
 		return err
+	}
+	if change.Restart {
+		return o.complete(ctx, r, answer)
 	}
 	return o.finish(answer)
 }

@@ -94,7 +94,7 @@ func (o *ordering) give(ctx context.Context, r *v1.DoRequest) (*v1.DoResponse, e
 		a := answer.Msg
 		switch {
 		case a.State == v1.DoResponse_ACCEPTED && !o.noWait && (a.Code == "" || o.whenReady):
-			hasProgress := r.GetStart() != nil || r.GetReboot() != nil || r.GetMigrate() != nil || r.GetFailBack() != nil
+			hasProgress := r.GetStart() != nil || r.GetReboot() != nil || r.GetMigrate() != nil || r.GetFailBack() != nil || r.GetConfigure().GetRestart()
 			if hasProgress && a.Text != said {
 				said = a.Text
 				fmt.Fprintln(o.Err, said)

@@ -56,6 +56,10 @@ func Of(r *v1.DoRequest, answer *v1.DoResponse) Goal {
 		return aboutVM(order.ForceStart, started)
 	case *v1.DoRequest_Stop:
 		return aboutVM(order.Stop, stopped(r.UntilBoot))
+	case *v1.DoRequest_Configure:
+		if order.Configure.Restart {
+			return aboutVM(order.Configure, restarted(resultOf(answer)))
+		}
 	case *v1.DoRequest_Grow:
 		return aboutVM(order.Grow, grown)
 	case *v1.DoRequest_MoveCopy:
@@ -83,9 +87,14 @@ func Of(r *v1.DoRequest, answer *v1.DoResponse) Goal {
 		return poweredDown
 	}
 	if vms := answer.GetPolicyPlan().GetLevelChanges(); len(vms) > 0 {
-		return withQuorum(allProtected(vms, strings.TrimSpace(strings.TrimSuffix(answer.Text, answer.Warning))))
+		return withQuorum(allProtected(vms, resultOf(answer)))
 	}
 	return nil
+}
+
+// resultOf returns the text of an answer without its warning.
+func resultOf(answer *v1.DoResponse) string {
+	return strings.TrimSpace(strings.TrimSuffix(answer.GetText(), answer.GetWarning()))
 }
 
 // withQuorum keeps a goal from succeeding on a status that may be outdated.

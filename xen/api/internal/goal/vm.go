@@ -50,6 +50,17 @@ func started(_ *v1.StatusResponse, v *v1.VM) *v1.Operation {
 	return waiting(codeStarting, v.Name+" is being started")
 }
 
+// restarted is the goal of a VM that was switched on with the changes that result names.
+func restarted(result string) vmGoal {
+	return func(s *v1.StatusResponse, v *v1.VM) *v1.Operation {
+		progress := started(s, v)
+		if progress.State == v1.Operation_SUCCEEDED {
+			progress.Text = result + " " + progress.Text
+		}
+		return progress
+	}
+}
+
 func stopped(untilBoot bool) vmGoal {
 	until := "it is started again"
 	if untilBoot {

@@ -18,6 +18,8 @@ type PendingConfig struct {
 	Added []hypervisor.Disk `json:"added,omitempty"`
 	// Suffix follows the name of a removed disk in the name under which its file is kept.
 	Suffix string `json:"suffix,omitempty"`
+	// Changes describe the difference for people, so that a status need not parse Config. Earlier releases leave them out.
+	Changes []string `json:"changes,omitempty"`
 }
 
 // PendingConfigKey returns the key of that document.

@@ -46,7 +46,10 @@ func (w *view) describeVM(i int) *v1.VM {
 			v.Disc = new(cd.Target)
 		}
 	}
-	_, v.ConfigPending = n.PendingConfig(c.VM)
+	if pending, found := n.PendingConfig(c.VM); found {
+		v.ConfigPending, v.PendingChanges = true, pending.Changes
+	}
+	_, v.Restarting = guest.PendingRestart(n, c.VM)
 	switch v.State {
 	case v1.VM_OFF:
 		w.describeOff(v, c)
@@ -112,6 +115,9 @@ func (w *view) describeOff(v *v1.VM, c *pool.Config) {
 	v.Note, v.ForcedOff = v.Note+"switched off: "+api.Command("start", v.Name), primary.Forced
 	if c.Primary == w.self && w.node.Runs(c.VM) || !w.cfg.Inventory.Unsettled(c).Empty() {
 		v.Ending, v.Note = true, "is shutting down"
+	}
+	if v.Restarting {
+		v.Note = "is restarting for its new configuration"
 	}
 	v.Note = cmp.Or(w.DescribeCheck(c), v.Note)
 	w.addRestore(v, c)

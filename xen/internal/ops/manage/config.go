@@ -23,6 +23,7 @@ import (
 type configCommands struct {
 	*core
 	admission *admission
+	restarter *restarter
 }
 
 // A VM's configuration changes in two steps:
@@ -31,7 +32,8 @@ type configCommands struct {
 //	start    waits until the guest has ended, checks the change again, and has one entry of the log switch the VM on and replace
 //	         its definition. If a check fails, the VM starts as it was and the change stays pending.
 //
-// So the guest, its twin and whatever a failover boots always have the same configuration.
+// So the guest, its twin and whatever a failover boots always have the same configuration. With restart, config also stops
+// and starts the VM: see restarter.
 
 // planShowConfig answers at once, because it has no order for the engine.
 func (m *configCommands) planShowConfig(r request) (*plan, error) {
@@ -41,6 +43,8 @@ func (m *configCommands) planShowConfig(r request) (*plan, error) {
 	}
 	s, t := m.storedConfigs(p.order.VM), m.cfg.Toolstack
 	shown := &v1.Configuration{Current: t.Compact(s.definition.Config), Pending: t.Compact(s.pending.Config), Changes: m.pendingChanges(s)}
+	shown.Revision = s.revision()
+	m.addNextHardware(shown, s)
 	if shown.Redacted = r.principal.Role < api.Admin; shown.Redacted {
 		shown.Current, shown.Pending = t.Redact(shown.Current), t.Redact(shown.Pending)
 	}
@@ -53,6 +57,29 @@ func (m *configCommands) planShowConfig(r request) (*plan, error) {
 	}
 	answer.Config = shown
 	return nil, answerError{answer}
+}
+
+// addNextHardware adds what a VM has after its next start.
+func (m *configCommands) addNextHardware(shown *v1.Configuration, s storedConfigs) {
+	next, err := m.cfg.Toolstack.Parse(hypervisor.Definition{Config: cmp.Or(s.pending.Config, s.definition.Config)})
+	if err != nil {
+		return
+	}
+	shown.MemoryMib, shown.Vcpus = next.MemoryMiB, uint32(next.VCPUs)
+	for _, nic := range next.NICs {
+		shown.Nics = append(shown.Nics, &v1.NIC{Number: uint32(nic.ID), Mac: nic.MAC, Bridge: nic.Bridge, Vlan: nic.VLAN})
+	}
+	if s.definition.Disks == nil {
+		return
+	}
+	sizes := map[string]int64{}
+	for _, d := range slices.Concat(s.definition.Disks.All(), s.pending.Added) {
+		sizes[d.Name] = d.Size
+	}
+	for _, name := range next.DiskNames() {
+		size := cmp.Or(sizes[name], s.definition.Disks.Size) // an earlier release stored a single disk without its name
+		shown.Disks = append(shown.Disks, &v1.Disk{Name: name, Bytes: uint64(size)})
+	}
 }
 
 func (m *configCommands) pendingChanges(s storedConfigs) []string {
@@ -69,8 +96,8 @@ func describePending(vm, gets string, off bool, changes []string) string {
 	if off {
 		return text + " To start it: " + api.Command("start", vm)
 	}
-	return text + fmt.Sprintf(" That means %s, then %s. A reboot of the guest, a migration and a failover keep the present configuration.",
-		api.Command("stop", vm), api.Command("start", vm))
+	return text + fmt.Sprintf(" That means %s, or %s, then %s. A reboot of the guest, a migration and a failover keep the present configuration.",
+		api.Command("config", vm, "--restart"), api.Command("stop", vm), api.Command("start", vm))
 }
 
 // inspectConfigure works out the configuration that a command asks for, and asks the hosts about it.
@@ -100,6 +127,10 @@ func (m *configCommands) inspectConfigure(ctx context.Context, r request) (plann
 		switch p.command = configureLine(r); {
 		case !m.stillStored(s, p.order.VM):
 			return nil, m.explain(p, model.CodeChanged, "")
+		case asked.Revision != "" && asked.Revision != s.revision():
+			return nil, refuse(model.CodeChanged, "The configuration of "+p.vm+" has changed since you opened it. Open it again, and repeat your changes.", "")
+		case asked.Restart && m.node.Pool().VM(p.order.VM).Off:
+			return nil, refuse(model.CodeOff, p.vm+" is off, so it cannot be restarted. Its next start applies its changes.", api.Command("status", p.vm))
 		case invalid != nil:
 			return nil, m.invalid(invalid)
 		case len(change.changes) == 0:
@@ -112,16 +143,11 @@ func (m *configCommands) inspectConfigure(ctx context.Context, r request) (plann
 // editPending returns a VM's pending configuration with the changes of a command. Its added disks are only the blank ones, and
 // those that were found earlier. ignored says which parts of a file have no effect.
 func (m *configCommands) editPending(s storedConfigs, asked *v1.Configure) (next node.PendingConfig, ignored []string, err error) {
-	edit, blank, err := editOf(asked)
-	if err != nil {
-		return next, nil, err
-	}
 	if next = s.pending; !s.hasPending || asked.Discard {
 		next = node.PendingConfig{
 			Base: node.ConfigSum(s.definition.Config), Config: s.definition.Config, Suffix: time.Now().UTC().Format("-20060102-150405"),
 		}
 	}
-	next.Added = slices.Concat(blank, next.Added)
 	if asked.Config != "" {
 		replaced := next.Config
 		if next.Config, err = m.cfg.Toolstack.Inherit(asked.Config, replaced); err != nil {
@@ -129,12 +155,27 @@ func (m *configCommands) editPending(s storedConfigs, asked *v1.Configure) (next
 		}
 		ignored = m.cfg.Toolstack.Ignored(asked.Config, replaced)
 	}
+	edit, blank, err := editOf(asked, m.drivesOf(s.definition.Config, next.Config))
+	if err != nil {
+		return next, nil, err
+	}
+	next.Added = slices.Concat(blank, next.Added)
 	next.Config, err = m.cfg.Toolstack.Edit(next.Config, edit)
 	return next, ignored, err
 }
 
-// editOf returns the edits that a command asks for, and the blank disks among them.
-func editOf(asked *v1.Configure) (edit guestconfig.Edit, blank []hypervisor.Disk, err error) {
+// drivesOf returns the disks and CD drives of some configurations.
+func (m *configCommands) drivesOf(configs ...string) (drives []guestconfig.Disk) {
+	for _, config := range configs {
+		if spec, err := m.cfg.Toolstack.Parse(hypervisor.Definition{Config: config}); err == nil { // else inspectChange refuses it
+			drives = slices.Concat(drives, spec.Disks, spec.CDDrives)
+		}
+	}
+	return drives
+}
+
+// editOf returns the edits that a command asks for, and the blank disks among them. A disk without a name gets one that no drive has.
+func editOf(asked *v1.Configure, drives []guestconfig.Disk) (edit guestconfig.Edit, blank []hypervisor.Disk, err error) {
 	edit = guestconfig.Edit{
 		MemoryMiB: asked.GetMemoryMib(), MaxMemoryMiB: asked.GetMaxmemMib(), VCPUs: uint64(asked.GetVcpus()), MaxVCPUs: uint64(asked.GetMaxvcpus()),
 		RemoveNICs: asked.RemoveNics, AddNICs: asked.AddNics, RemoveDisks: asked.RemoveDisks,
@@ -145,13 +186,22 @@ func editOf(asked *v1.Configure) (edit guestconfig.Edit, blank []hypervisor.Disk
 	if max(edit.MemoryMiB, edit.MaxMemoryMiB) > math.MaxUint32 {
 		return edit, nil, errors.New("no VM can have that much memory")
 	}
+	for _, nic := range asked.SetNics {
+		edit.SetNICs = append(edit.SetNICs, guestconfig.NICChange{NIC: nic.Nic, Bridge: nic.Bridge, VLAN: nic.Vlan})
+	}
 	for _, d := range asked.AddDisks {
-		if (d.GetBytes() == 0) == (d.GetDevice() == "") || d.Bytes%512 != 0 || d.Bytes > math.MaxInt64 {
-			return edit, nil, fmt.Errorf("the new disk %s needs either a size in whole sectors of 512 bytes, or a device", d.GetName())
+		name := d.GetName()
+		if name == "" {
+			if name, err = guestconfig.FreeDiskName(slices.Concat(drives, edit.AddDisks)); err != nil {
+				return edit, nil, err
+			}
 		}
-		edit.AddDisks = append(edit.AddDisks, guestconfig.Disk{Name: d.Name, Target: cmp.Or(d.Device, blankTarget(asked.Vm, d.Name))})
+		if (d.GetBytes() == 0) == (d.GetDevice() == "") || d.Bytes%512 != 0 || d.Bytes > math.MaxInt64 {
+			return edit, nil, fmt.Errorf("the new disk %s needs either a size in whole sectors of 512 bytes, or a device", name)
+		}
+		edit.AddDisks = append(edit.AddDisks, guestconfig.Disk{Name: name, Target: cmp.Or(d.Device, blankTarget(asked.Vm, name))})
 		if d.Device == "" {
-			blank = append(blank, hypervisor.Disk{Name: d.Name, Size: int64(d.Bytes)})
+			blank = append(blank, hypervisor.Disk{Name: name, Size: int64(d.Bytes)})
 		}
 	}
 	return edit, blank, nil
@@ -165,6 +215,7 @@ func (m *configCommands) planNoChange(r request, p *plan, s storedConfigs) error
 	if !s.hasPending {
 		p.action, p.result = "keep the configuration of "+p.vm, p.vm+" already has this configuration, and no pending changes."
 	}
+	p.impact = noImpact
 	err := m.storePending(r, p, s, nil)
 	p.order.Data = ""
 	return err
@@ -185,7 +236,10 @@ func (m *configCommands) planConfigure(r request, p *plan, change *reconfigurati
 	if m.removesAnother(change) {
 		p.removedDisks = kept
 	}
-	return m.storePending(r, p, change.storedConfigs, change.next)
+	if err := m.storePending(r, p, change.storedConfigs, change.next); err != nil || !r.GetConfigure().Restart {
+		return err
+	}
+	return m.restarter.planRestart(r, p, change)
 }
 
 const configureImpact = noImpact + " The changes take effect when {vm} is next stopped and started."
@@ -255,9 +309,25 @@ func configureLine(r request) string {
 	}
 	flag("--remove-nic", asked.GetRemoveNics()...)
 	flag("--add-nic", asked.GetAddNics()...)
+	for _, nic := range asked.GetSetNics() {
+		options := cmp.Or(nic.Nic, "new")
+		if nic.Bridge != nil {
+			options += ",bridge=" + nic.GetBridge()
+		}
+		if nic.Vlan != nil {
+			options += fmt.Sprintf(",vlan=%d", nic.GetVlan())
+		}
+		flag("--set-nic", options)
+	}
 	flag("--remove-disk", asked.GetRemoveDisks()...)
 	for _, d := range asked.GetAddDisks() {
 		flag("--add-disk", d.GetName()+"="+cmp.Or(d.GetDevice(), fmt.Sprintf("%dK", d.GetBytes()>>10)))
+	}
+	if asked.GetRestart() {
+		words = append(words, "--restart")
+	}
+	if r.ShutdownSeconds != nil {
+		flag("--timeout", fmt.Sprintf("%ds", r.GetShutdownSeconds()))
 	}
 	return api.Command(words...)
 }

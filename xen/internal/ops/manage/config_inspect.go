@@ -46,6 +46,11 @@ func (m *configCommands) configRevisions(id model.VMID) [2]uint64 {
 	return [2]uint64{m.definitionRevision(id), m.node.Pool().Document(node.PendingConfigKey(id)).Revision}
 }
 
+// revision identifies both documents for a client.
+func (s *storedConfigs) revision() string {
+	return fmt.Sprintf("%d.%d", s.revisions[0], s.revisions[1])
+}
+
 // stillStored reports whether what was read earlier still describes a VM.
 func (m *configCommands) stillStored(s storedConfigs, id model.VMID) bool {
 	now := m.node.Pool().VM(id)
@@ -70,6 +75,14 @@ func (c *reconfiguration) changesDisks() bool {
 	return !slices.Equal(c.before.DiskNames(), c.after.DiskNames())
 }
 
+// neededHomes returns the hosts that have to release the VM before it can get the change.
+func (c *reconfiguration) neededHomes() model.NodeSet {
+	if c.changesDisks() {
+		return c.vm.Homes
+	}
+	return model.Nodes(c.vm.Primary)
+}
+
 // inspectChange returns the definition that a VM would get, or why it cannot have that on any host. It may open devices, and it
 // asks the VM's hosts, so it must not be called in the loop.
 func (m *configCommands) inspectChange(ctx context.Context, s storedConfigs, next node.PendingConfig) (c *reconfiguration, err error) {
@@ -86,6 +99,7 @@ func (m *configCommands) inspectChange(ctx context.Context, s storedConfigs, nex
 	if c.changes = guestconfig.Changes(t, c.before, c.after); len(c.changes) == 0 {
 		return c, nil
 	}
+	c.next.Changes = c.changes
 	c.after.Definition = s.definition
 	c.after.Definition.Config = next.Config
 	if err := cmp.Or(c.after.CheckSize(), checkNICsDiffer(c.after), m.inspectDiskChanges(c)); err != nil {

@@ -144,11 +144,7 @@ func (m *configCommands) checkEnded(change *reconfiguration) error {
 	if _, restoring := volume.PendingRestore(m.node, c); restoring { // its backup is laid out for the present disks
 		return errors.New("a backup is being restored")
 	}
-	needed := model.Nodes(c.Primary)
-	if change.changesDisks() {
-		needed = c.Homes
-	}
-	for id := range needed.All() {
+	for id := range change.neededHomes().All() {
 		home, answered := change.homes[id]
 		if !answered && !change.changesDisks() { // a guest that has ended stays so in this generation, but a resync reopens the disks
 			home, answered = m.cfg.Inventory.Home(c, id)
@@ -157,6 +153,12 @@ func (m *configCommands) checkEnded(change *reconfiguration) error {
 			return fmt.Errorf("%s has not confirmed that it is done with the VM and its disks", m.node.MemberName(id))
 		}
 	}
+	return m.checkAdded(change)
+}
+
+// checkAdded returns why this member cannot start a VM with the disks that a change adds, or nil.
+func (m *configCommands) checkAdded(change *reconfiguration) error {
+	c := &change.vm
 	for _, d := range change.next.Added {
 		if owner, path := ownerOf(d); owner != model.NoNode && (owner != c.Primary || owner != m.node.Self()) {
 			return fmt.Errorf("%s is on %s, so the VM has to be stopped and started there", path, m.node.MemberName(owner))

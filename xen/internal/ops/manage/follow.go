@@ -30,7 +30,7 @@ type effect struct {
 // appliedWithAnswer reports whether this member proposes a command itself. Another host may answer before the log here has its decision.
 func appliedWithAnswer(r *v1.DoRequest) bool {
 	switch r.Order.(type) {
-	case *v1.DoRequest_Start, *v1.DoRequest_Stop, *v1.DoRequest_CreateVm, *v1.DoRequest_ImportVm, *v1.DoRequest_Grow,
+	case *v1.DoRequest_Start, *v1.DoRequest_Stop, *v1.DoRequest_CreateVm, *v1.DoRequest_ImportVm, *v1.DoRequest_Grow, *v1.DoRequest_Configure,
 		*v1.DoRequest_AddRecovery, *v1.DoRequest_Maintain, *v1.DoRequest_Leave, *v1.DoRequest_PowerDown, *v1.DoRequest_RestartDaemon:
 		return true
 	}

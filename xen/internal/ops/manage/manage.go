@@ -20,7 +20,7 @@
 // The node's loop owns all state of the package but that of imports, and nothing that runs there touches a file, a device, the
 // hypervisor or the network.
 //
-// The wiring calls New before it starts the node, and runs CleanUpImports and ContinueChoices in goroutines.
+// The wiring calls New before it starts the node, and runs CleanUpImports, ContinueChoices and ContinueRestarts in goroutines.
 package manage
 
 import (
@@ -142,6 +142,7 @@ func assemble(cfg Config) *Manager {
 	m.disc = &discCommand{core: c}
 	m.config = &configCommands{core: c, admission: m.admission}
 	m.power = &powerCommands{core: c, config: m.config}
+	m.config.restarter = &restarter{core: c, config: m.config, power: m.power, active: map[model.VMID]bool{}}
 	m.moves = &moveCommands{core: c, admission: m.admission}
 	m.grow = &growCommand{core: c, runner: m.runner}
 	m.lastResort = &lastResortCommands{core: c, runner: m.runner}
@@ -250,3 +251,6 @@ func (m *Manager) CleanUpImports() { m.imports.cleanUpImports() }
 // ContinueChoices completes the keep-copy operations and restores that have chosen this host's copy, and were interrupted. It returns
 // when the node ends, and is not for the loop.
 func (m *Manager) ContinueChoices() { m.lastResort.continueChoices() }
+
+// ContinueRestarts completes the restarts that were interrupted. It returns when the node ends, and is not for the loop.
+func (m *Manager) ContinueRestarts() { m.config.restarter.continueRestarts() }

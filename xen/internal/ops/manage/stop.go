@@ -41,6 +41,9 @@ func (m *powerCommands) planStop(r request) (*plan, error) {
 	p.prepare = func(ctx context.Context) error {
 		return n.Rewrite(ctx, func() (model.Order, error) { return writeTime(), nil })
 	}
+	if c.Off && stored.RestartBy != model.NoNode { // the new document ends that restart
+		return p, nil
+	}
 	return p, m.precheck(p)
 }
 

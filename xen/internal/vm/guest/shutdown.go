@@ -15,6 +15,15 @@ import (
 type ShutdownTime struct {
 	Seconds *uint32   `json:"seconds,omitempty"` // nil: its shutdown-timeout
 	Gen     model.Gen `json:"generation"`        // the VM's, when the stop was requested
+	// RestartBy is the member that starts the VM again, if the stop is part of a restart. Seconds is set then, because the next stop of
+	// any release replaces such a document.
+	RestartBy model.NodeID `json:"restartBy,omitempty"`
+}
+
+// PendingRestart returns that document if it belongs to a restart.
+func PendingRestart(documents node.Documents, id model.VMID) (stop ShutdownTime, pending bool) {
+	documents.Read(ShutdownTimeKey(id), &stop)
+	return stop, stop.RestartBy != model.NoNode
 }
 
 // ShutdownTimeKey returns the key of that document.

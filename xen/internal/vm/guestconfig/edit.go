@@ -2,6 +2,7 @@ package guestconfig
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -18,9 +19,17 @@ type Edit struct {
 
 	RemoveNICs  []string // by number or MAC address
 	AddNICs     []string // in the toolstack's syntax
+	SetNICs     []NICChange
 	RemoveDisks []string // by name
 	AddDisks    []Disk   // only Name and Target count
 	Disc        *string  // the image for the first CD drive; empty: none
+}
+
+// NICChange connects a NIC to another network, or adds one. A nil field changes nothing.
+type NICChange struct {
+	NIC    string  // its number or MAC address; empty: a new one
+	Bridge *string // empty: the host's default
+	VLAN   *uint32 // 0: none
 }
 
 // OnlyDiscDiffers reports whether a definition has the configuration that an Edit of nothing but the disc makes of another one's.
@@ -83,6 +92,20 @@ func (s *Spec) CheckNewDisk(name string) error {
 	return nil
 }
 
+// FreeDiskName returns the first name from xvdb on that is neither that of one of some drives, nor that of the disk of which one is a partition.
+func FreeDiskName(drives []Disk) (string, error) {
+	taken := map[string]bool{}
+	for _, d := range drives {
+		taken[strings.TrimRight(driveName.ReplaceAllString(d.Name, "$1"), "0123456789")] = true
+	}
+	for letter := 'b'; letter <= 'z'; letter++ {
+		if !taken[string(letter)] {
+			return "xvd" + string(letter), nil
+		}
+	}
+	return "", errors.New("the names of all disks up to xvdz are taken")
+}
+
 // Changes describes for people how one configuration of a guest differs from another. It names only the values of memory, vCPUs, NICs
 // and disks, because others may be secret.
 func Changes(t Toolstack, before, after *Spec) (changes []string) {
@@ -102,7 +125,7 @@ func Changes(t Toolstack, before, after *Spec) (changes []string) {
 		case "maxvcpus":
 			details = changedNumber(key, before.MaxVCPUs, after.MaxVCPUs, "")
 		case "vif":
-			details = addedAndRemoved(before.describeNICs(), after.describeNICs(), "NIC ")
+			details = changedNICs(before.NICs, after.NICs)
 		case "disk":
 			details = addedAndRemoved(before.DiskNames(), after.DiskNames(), "disk ")
 		}
@@ -135,10 +158,25 @@ func addedAndRemoved(before, after []string, what string) (changes []string) {
 	return changes
 }
 
-func (s *Spec) describeNICs() (all []string) {
-	for _, nic := range s.NICs {
-		on := cmp.Or(nic.Bridge, "the default bridge")
-		all = append(all, fmt.Sprintf("%d (%s on %s)", nic.ID, nic.MAC, strings.TrimSuffix(on+" in VLAN "+nic.VLAN, " in VLAN ")))
+func changedNICs(before, after []NIC) (changes []string) {
+	for _, old := range before {
+		switch at := slices.IndexFunc(after, old.sameDevice); {
+		case at < 0:
+			changes = append(changes, fmt.Sprintf("remove NIC %d (%s on %s)", old.ID, old.MAC, old.describeNetwork()))
+		case old.describeNetwork() != after[at].describeNetwork():
+			changes = append(changes, fmt.Sprintf("move NIC %d from %s to %s", old.ID, old.describeNetwork(), after[at].describeNetwork()))
+		}
 	}
-	return all
+	for _, nic := range after {
+		if !slices.ContainsFunc(before, nic.sameDevice) {
+			changes = append(changes, fmt.Sprintf("add NIC %d (%s on %s)", nic.ID, nic.MAC, nic.describeNetwork()))
+		}
+	}
+	return changes
+}
+
+func (n NIC) sameDevice(other NIC) bool { return n.ID == other.ID && n.MAC == other.MAC }
+
+func (n NIC) describeNetwork() string {
+	return strings.TrimSuffix(cmp.Or(n.Bridge, "the default bridge")+" in VLAN "+n.VLAN, " in VLAN ")
 }

@@ -35,6 +35,9 @@ func (xl) Edit(config string, e Edit) (string, error) {
 	for _, spec := range e.AddNICs {
 		err = cmp.Or(err, text.addNIC(spec))
 	}
+	for _, change := range e.SetNICs {
+		err = cmp.Or(err, text.setNIC(change))
+	}
 	for _, name := range e.RemoveDisks {
 		err = cmp.Or(err, text.removeDisk(name))
 	}
@@ -71,14 +74,23 @@ func (t *xlText) setWithMaximum(key string, value uint64, maxKey string, maximum
 	}
 }
 
-// removeNIC gives the NICs after the removed one a devid, because guests name their interfaces after it.
-func (t *xlText) removeNIC(which string) error {
-	nics := t.parsed().NICs()
+// findNIC returns the index of the NIC with a number or a MAC address.
+func findNIC(nics []xlcfg.NIC, which string) (int, error) {
 	at := slices.IndexFunc(nics, func(nic xlcfg.NIC) bool {
 		return strconv.Itoa(nic.ID) == which || nic.MAC != "" && strings.EqualFold(nic.MAC, which)
 	})
 	if at < 0 {
-		return fmt.Errorf("the VM has no NIC %q. Specify its number, counted from 0, or its MAC address", which)
+		return 0, fmt.Errorf("the VM has no NIC %q. Specify its number, counted from 0, or its MAC address", which)
+	}
+	return at, nil
+}
+
+// removeNIC gives the NICs after the removed one a devid, because guests name their interfaces after it.
+func (t *xlText) removeNIC(which string) error {
+	nics := t.parsed().NICs()
+	at, err := findNIC(nics, which)
+	if err != nil {
+		return err
 	}
 	*t = xlText(xlcfg.EditList(string(*t), "vif", func(i int, spec string) (string, bool) {
 		if _, pinned := xlcfg.Option(spec, "devid"); i > at && !pinned {
@@ -212,7 +224,7 @@ func (xl) Ignored(config, replaced string) (sentences []string) {
 	nics := c.NICs()
 	for i, before := range matchNICs(nics, old.NICs()) {
 		if inheritsVLAN(nics[i], before) {
-			sentences = append(sentences, fmt.Sprintf("NIC %d keeps vlan=%s, although the file omits it. To remove that, use --remove-nic and --add-nic.",
+			sentences = append(sentences, fmt.Sprintf("NIC %d keeps vlan=%s, although the file omits it. To remove that, use --set-nic %[1]d,vlan=none.",
 				nics[i].ID, before.VLAN))
 		}
 	}
