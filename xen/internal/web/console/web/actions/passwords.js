@@ -29,16 +29,18 @@ function proof() {
 
 /**
  * @param {string} user
- * @param {API.PasswordChange} change
+ * @param {Promise<API.PasswordChange>} change
  * @param {string} text
  * @param {boolean} [endsSessions]
  * @returns {Promise<import("./dialog.js").Outcome>}
  */
-async function finish(user, { unreached }, text, endsSessions) {
+async function finish(user, change, text, endsSessions) {
+  const own = isOwn(user); // the session may end before the answer comes
+  const { unreached } = await change;
   const warning =
     unreached.length > 0 ? `${list(unreached)} did not confirm it, so the old password may still admit a viewer there.` : "";
-  if (isOwn(user) && endsSessions) endSession(`${text} Log in again. ${warning}`);
-  else if (isOwn(user)) await refreshSession();
+  if (own && endsSessions) endSession(`${text} Log in again. ${warning}`);
+  else if (own) await refreshSession();
   return { phase: "done", text, warning };
 }
 
@@ -78,8 +80,8 @@ export const setPassword = (account) => ({
       text: account?.hasPassword
         ? `All sessions and links of ${user} end${isOwn(user) ? ", including this session" : ""}.`
         : `${user} can then log in with this password at every member.`,
-      async run() {
-        const change = await call("Passwords/Set", { user, role, password, currentPassword });
+      run() {
+        const change = call("Passwords/Set", { user, role, password, currentPassword });
         return finish(user, change, `The password of ${user} was set.`, account?.hasPassword);
       },
     };
@@ -106,8 +108,8 @@ export const removePassword = (user) => ({
   check: async ({ currentPassword }) => ({
     phase: "ready",
     text: `This also removes TOTP, and ends all sessions. ${user} then needs a new link to log in.`,
-    async run() {
-      const change = await call("Passwords/Remove", { user, currentPassword });
+    run() {
+      const change = call("Passwords/Remove", { user, currentPassword });
       return finish(user, change, `The password of ${user} was removed.`, true);
     },
   }),
@@ -127,8 +129,8 @@ export const removeTOTP = (user) => ({
   check: async ({ currentPassword }) => ({
     phase: "ready",
     text: `${user} can then log in with the password alone.`,
-    async run() {
-      const change = await call("Passwords/RemoveTOTP", { user, currentPassword });
+    run() {
+      const change = call("Passwords/RemoveTOTP", { user, currentPassword });
       return finish(user, change, `${user} no longer needs a code to log in.`);
     },
   }),
@@ -157,8 +159,8 @@ export const setUpTOTP = (user) => ({
     return {
       phase: "ready",
       text: "If you lose the app, another administrator or root on a member can remove TOTP.",
-      async run() {
-        const change = await call("Passwords/ConfirmTOTP", { secret, code, currentPassword });
+      run() {
+        const change = call("Passwords/ConfirmTOTP", { secret, code, currentPassword });
         return finish(user, change, "A log-in with your password now needs a code.");
       },
     };
