@@ -14,6 +14,8 @@ import { settingsCard, settingsPage } from "../ui/settings.js";
 
 /** @typedef {typeof import("../actions/passwords.js")} Passwords */
 
+const quiet = { class: "quiet" };
+
 /** @param {import("../core/live.js").Pool} pool */
 export function accessPage({ status }) {
   const actions = resource("password actions", 0, () => import("../actions/passwords.js"));
@@ -23,8 +25,8 @@ export function accessPage({ status }) {
       card(
         "Users",
         [
-          actionButton(passwords.setPassword(), "Add with a password", { icon: "plus" }),
-          actionButton(createLink(), "Add with a link", { icon: "plus" }),
+          actionButton(passwords.setPassword(), "Add with a password", quiet),
+          actionButton(createLink(), "Add with a link", quiet),
         ],
         users(passwords),
       ),
@@ -43,9 +45,9 @@ function sessionCard({ setPassword, setUpTOTP, removeTOTP }) {
     expires && ["Ends", moment(expires)],
   );
   const tools = [
-    actionButton(setPassword({ name: user, hasPassword }), hasPassword ? "Change password" : "Set password"),
-    hasPassword && !hasTotp && actionButton(setUpTOTP(user), "Set up TOTP"),
-    hasTotp && actionButton(removeTOTP(user), "Remove TOTP"),
+    actionButton(setPassword({ name: user, hasPassword }), hasPassword ? "Change password" : "Set password", quiet),
+    hasPassword && !hasTotp && actionButton(setUpTOTP(user), "Set up TOTP", quiet),
+    hasTotp && actionButton(removeTOTP(user), "Remove TOTP", quiet),
   ];
   return card("Your session", tools, session);
 }
@@ -76,6 +78,11 @@ function users(passwords) {
  */
 function row(user, { setPassword, removePassword, removeTOTP }) {
   const { name, role, added, addedBy, credentials, invitedUntil, temporary, hasPassword, hasTotp } = user;
+  const passwordButtons = [
+    !temporary && actionButton(setPassword(user), hasPassword ? "Reset" : "Set password", quiet),
+    hasTotp && actionButton(removeTOTP(name), "Remove TOTP", quiet),
+    hasPassword && !hasTotp && actionButton(removePassword(name), "Remove password", quiet),
+  ];
   return {
     key: name,
     attributes: { "data-user": name },
@@ -84,14 +91,8 @@ function row(user, { setPassword, removePassword, removeTOTP }) {
       temporary ? `${role}, for one session` : role,
       added ? `${date(added)} by ${addedBy}` : none(),
       credentials > 0 ? count(credentials, "machine") : invitedUntil ? `Invited until ${moment(invitedUntil)}` : none(),
-      passwordState(hasPassword, hasTotp),
-      [
-        hasTotp && actionButton(removeTOTP(name), "Remove TOTP", { class: "quiet" }),
-        hasPassword && !hasTotp && actionButton(removePassword(name), "Remove password", { class: "quiet" }),
-        !temporary && actionButton(setPassword(user), "Set password", { class: "quiet" }),
-        actionButton(createLink(user), "New link", { class: "quiet" }),
-        actionButton(removeUser(name), "Remove", { class: "quiet" }),
-      ],
+      h("div", null, passwordState(hasPassword, hasTotp), h("div.cell-actions", null, passwordButtons)),
+      [actionButton(createLink(user), "New link", quiet), actionButton(removeUser(name), "Remove", quiet)],
     ],
   };
 }
