@@ -104,7 +104,7 @@ func TestFirstPageIsCompleteAndSmall(t *testing.T) {
 		t.Errorf("the first page has %d bytes without compression; the limit is 300 KB", plain)
 	}
 
-	reference = regexp.MustCompile(`(?:href=|src=|from |(?:await|=>) import\()"([./][^"]+)"`)
+	reference = regexp.MustCompile(`(?:href=|src=|from |(?:await|=>) import\()"(\.[^"]+|/[\w.]+|/css/[^"]+)"`) // not the libraries
 	clear(loaded)
 	load("/setup.html")
 	load("/index.html")
