@@ -32,7 +32,7 @@ func TestConfigRestartAppliesAllChanges(t *testing.T) {
 			vm := find(g.W.Status(), "db")
 			require.False(t, vm.ConfigPending || vm.Restarting)
 
-			require.Contains(t, succeeds(t, g.W, "config", "db", "--set-nic", "0,vlan=none", "--restart"), "move NIC 0 from ward in VLAN 30 to ward.")
+			require.Contains(t, succeeds(t, g.W, "config", "db", "--set-nic", "0,vlan=none", "--restart"), "put NIC 0 on ward instead of ward in VLAN 30.")
 			require.Contains(t, g.A.Host.Config("db"), vm.Nics[0].Mac)
 			require.NotContains(t, g.A.Host.Config("db"), "vlan")
 			if level == "ft" {

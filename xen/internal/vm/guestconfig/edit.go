@@ -164,7 +164,7 @@ func changedNICs(before, after []NIC) (changes []string) {
 		case at < 0:
 			changes = append(changes, fmt.Sprintf("remove NIC %d (%s on %s)", old.ID, old.MAC, old.describeNetwork()))
 		case old.describeNetwork() != after[at].describeNetwork():
-			changes = append(changes, fmt.Sprintf("move NIC %d from %s to %s", old.ID, old.describeNetwork(), after[at].describeNetwork()))
+			changes = append(changes, fmt.Sprintf("put NIC %d on %s instead of %s", old.ID, after[at].describeNetwork(), old.describeNetwork()))
 		}
 	}
 	for _, nic := range after {

@@ -1,5 +1,6 @@
 // The actions on a VM.
 
+import { call } from "../core/api.js";
 import { bytes } from "../model/format.js";
 import { levelMeaning } from "../model/states.js";
 import { chosenDisc, discFields } from "./create.js";
@@ -108,6 +109,32 @@ export function moveCopy(vm, hosts) {
   const fields = [{ name: "to", label: `Move the copy from ${vm.otherCopy} to`, options: hosts }];
   const description = { title: `Move the second copy of ${vm.name}`, verb: "Move copy", fields };
   return about(vm, "move_copy", description, ({ to }) => ({ moveCopy: { vm: vm.name, from: vm.otherCopy, to } }));
+}
+
+/**
+ * Its first check loads its form.
+ * @param {API.VM} vm
+ */
+export function editHardware(vm) {
+  const check = async () => (await import("./hardware.js")).loadForm(action, vm);
+  /** @type {Action} */
+  const action = { id: "edit-hardware", command: "configure", title: `Resources of ${vm.name}`, verb: "Save", vm: vm.name, check };
+  return action;
+}
+
+/**
+ * Applies or discards the pending changes that the user has seen, and none that somebody adds later.
+ * @param {API.VM} vm
+ * @param {"restart" | "discard"} how
+ * @returns {Action}
+ */
+export function resolvePending({ name }, how) {
+  const [title, verb] = how === "restart" ? [`Restart ${name} with its changes`, "Restart"] : [`Discard the changes of ${name}`, "Discard"];
+  const check = async () => {
+    const { config } = await call("Pool/Do", { showConfig: { vm: name } });
+    return dryRun({ configure: { vm: name, revision: config?.revision, [how]: true } }, name);
+  };
+  return { id: `${how}-pending`, command: "configure", title, verb, disruptive: how === "restart", vm: name, check };
 }
 
 /** @param {API.VM} vm */

@@ -6,6 +6,7 @@ import { setPolicies } from "../actions/policies.js";
 import { mute } from "../actions/settings.js";
 import * as actions from "../actions/vm.js";
 import { h } from "../core/dom.js";
+import { resource } from "../core/resource.js";
 import { href } from "../core/router.js";
 import { bytes, duration } from "../model/format.js";
 import { guestOf } from "../model/guests.js";
@@ -14,9 +15,8 @@ import { backups } from "../ui/backups.js";
 import { dial } from "../ui/dial.js";
 import { manualCommands } from "../ui/manual.js";
 import { operationsCard } from "../ui/operations.js";
-import { badge, card, facts, heading, hostLink, notFound, notice, progress, prose } from "../ui/parts.js";
+import { badge, card, facts, heading, hostLink, loaded, notFound, notice, progress, prose } from "../ui/parts.js";
 import { recentEvents } from "../ui/recent_events.js";
-import { vmCharts } from "../ui/vm_charts.js";
 
 const quiet = { class: "quiet" };
 
@@ -29,6 +29,7 @@ export function vmPage({ status, operations }, name) {
   if (!vm)
     return notFound("No such VM", `The pool has no VM with the name ${name}. It may not be protected yet, or was removed.`);
   const state = vmState(vm);
+  const charts = resource("vm charts", 0, () => import("../ui/vm_charts.js"));
   const off = vm.state === "OFF";
   const spareHosts = status.members
     .filter((member) => member.role === "host" && ![vm.runsOn, vm.otherCopy, vm.recoveryCopy].includes(member.name))
@@ -51,7 +52,7 @@ export function vmPage({ status, operations }, name) {
         off && actionButton(actions.deleteVM(vm), "Delete"),
       ),
       vm.note && notice(state.tone === "ok" ? "warn" : state.tone, prose(vm.note)),
-      vm.configPending && notice("idle", "Its configuration has changes that take effect when it is next started."),
+      vm.configPending && pendingChanges(vm),
       h(
         "div.columns",
         null,
@@ -60,7 +61,7 @@ export function vmPage({ status, operations }, name) {
           null,
           card("Level", null, h("div.level-choice", null, dial(guestOf(vm)), h("p", null, levelMeaning[vm.level]))),
           operationsCard(operations.filter((operation) => operation.vm === name)),
-          vmCharts(vm),
+          loaded(charts, ({ vmCharts }) => vmCharts(vm)),
           recentEvents(name),
         ),
         h("div", null, resources(vm), copies(vm, spareHosts), backups(vm, status), recovery(vm, spareHosts), settings(vm, status), commands(vm)),
@@ -93,18 +94,35 @@ function copies(vm, spareHosts) {
 }
 
 /** @param {API.VM} vm */
-function resources({ memoryBytes, vcpus, cpuPercent, nics }) {
+function pendingChanges(vm) {
+  const changes = vm.pendingChanges.map((change) => h("li", null, change));
+  return card(
+    "Pending changes",
+    !vm.restarting && [
+      vm.state !== "OFF" && actionButton(actions.resolvePending(vm, "restart"), "Restart now", quiet),
+      actionButton(actions.resolvePending(vm, "discard"), "Discard", quiet),
+    ],
+    changes.length > 0 && h("ul.changes", null, changes),
+    h("p.muted", null, "They take effect when the VM is next started, but not after a reboot or a failover."),
+  );
+}
+
+/** @param {API.VM} vm */
+function resources(vm) {
+  const { memoryBytes, vcpus, cpuPercent, nics } = vm;
+  const disks = vm.disks.map((disk) => h("p", null, disk.name, h("span.muted", null, ` ${bytes(disk.bytes)}`)));
   const interfaces = nics.map(({ mac, bridge, vlan }) =>
     h("p", null, bridge || "Default bridge", vlan && `, VLAN ${vlan}`, mac && h("span.muted", null, ` ${mac}`)),
   );
   return card(
     "Resources",
-    null,
+    actionButton(actions.editHardware(vm), "Edit", quiet),
     facts(
       ["Memory", Number(memoryBytes) > 0 ? bytes(memoryBytes) : "Not known"],
       ["vCPUs", vcpus || "Not known"],
       cpuPercent !== undefined && ["CPU load", progress("CPU load", cpuPercent)],
       ["NICs", nics.length > 0 ? h("div", null, interfaces) : "None"],
+      disks.length > 0 && ["Disks", [h("div", null, disks), !vm.sharedDisk && actionButton(actions.grow(vm), "Grow", quiet)]],
     ),
   );
 }
@@ -151,12 +169,10 @@ function recovery(vm, spareHosts) {
  * @param {API.StatusResponse} status
  */
 function settings(vm, status) {
-  const disks = vm.disks.map((disk) => h("p", null, disk.name, h("span.muted", null, ` ${bytes(disk.bytes)}`)));
   return card(
     "Settings",
     null,
     facts(
-      disks.length > 0 && ["Disks", [h("div", null, disks), !vm.sharedDisk && actionButton(actions.grow(vm), "Grow", quiet)]],
       vm.disc !== undefined && ["Disc", disc(vm)],
       [
         "Latency target",
