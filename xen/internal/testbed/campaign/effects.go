@@ -3,6 +3,7 @@ package campaign
 import (
 	"cmp"
 	"encoding/json"
+	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
@@ -12,6 +13,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/base/claim"
 	"holdfast/xen/internal/core/node"
 )
@@ -96,6 +98,12 @@ func (w *world) effectOnGuest(op *operation) func() bool {
 		return func() bool { return booted() || op.overlapped && w.configs[op.Vm].Off }
 	case "reboot", "fail_over", "fail_back":
 		return booted
+	case "configure":
+		if change := op.request.GetConfigure(); change.Restart { // else see effectOnSettings
+			return func() bool {
+				return current().alive() && current().has(change) && !w.stored.hasPendingConfig(before.VM) || op.overlapped && booted()
+			}
+		}
 	case "stop":
 		return func() bool { return w.configs[op.Vm].Off && !current().alive() }
 	case "migrate":
@@ -112,6 +120,34 @@ func (w *world) effectOnGuest(op *operation) func() bool {
 		}
 	}
 	return nil
+}
+
+// has reports whether a guest's domain was created with what a command asks for.
+func (g *guest) has(change *v1.Configure) bool {
+	hasDisk := func(name string) bool {
+		return slices.ContainsFunc(g.disks, func(d *guestDisk) bool { return d.name == name })
+	}
+	for _, disk := range change.AddDisks {
+		if !hasDisk(disk.Name) {
+			return false
+		}
+	}
+	for _, nic := range change.SetNics { // plans change only the first
+		if nic.Vlan != nil && cmp.Or(g.config.NICs()[0].VLAN, "0") != fmt.Sprint(nic.GetVlan()) {
+			return false
+		}
+	}
+	hasVCPUs := change.Vcpus == nil || g.config.Number("vcpus", 1) == uint64(change.GetVcpus())
+	return hasVCPUs && !slices.ContainsFunc(change.RemoveDisks, hasDisk)
+}
+
+func (s *storedState) hasPendingConfig(vm model.VMID) bool {
+	var definition hypervisor.Definition
+	var pending node.PendingConfig
+	if json.Unmarshal([]byte(s.definition(vm)), &definition) != nil || json.Unmarshal([]byte(s.document(node.PendingConfigKey(vm))), &pending) != nil {
+		return false
+	}
+	return pending.Base == node.ConfigSum(definition.Config)
 }
 
 func (w *world) effectOnCopies(op *operation) func() bool {

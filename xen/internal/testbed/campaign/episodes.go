@@ -198,7 +198,11 @@ func changeHardware(a *author) {
 		a.run("any", "config VM %s", pick(a, "vcpus=2", "--remove-nic 0 --add-nic bridge=xenbr0", "--from VM.cfg", "--discard"))
 	}
 	a.add("any$ config VM --pending")
-	a.stopThenStart()
+	if a.chance(0.3) {
+		a.stopThenStart()
+		return
+	}
+	a.run("any", "config VM%s --restart", pick(a, "", " vcpus=3", " --set-nic 0,vlan=30", " --set-nic 0,vlan=none", " --add-disk "+a.newDisk()+"=128K"))
 }
 
 func importVM(a *author) {

@@ -26,7 +26,7 @@ func (a *author) atOnce(one, other string) {
 func twoOperators(a *author) {
 	commands := []string{
 		"stop VM", "migrate VM", "reboot VM", "protect VM " + a.level(), "move-copy VM --from VM.second --to VM.spare", "backup VM VM.tar",
-		"config VM --add-disk " + a.newDisk() + "=128K", "recovery add VM --on VM.spare",
+		"config VM --add-disk " + a.newDisk() + "=128K", "config VM vcpus=4 --restart", "recovery add VM --on VM.spare",
 	}
 	if a.chance(0.4) {
 		a.add("any$ stop VM")

@@ -29,6 +29,7 @@ type guest struct {
 	m      *machine
 	vm     *vm
 	domain *memory.Domain
+	config xlcfg.Config
 	disks  []*guestDisk
 	test   bool // it boots from a snapshot for "recovery test", without a NIC
 	twin   bool
@@ -75,7 +76,7 @@ func (m *machine) newGuest(definition hypervisor.Definition, d *memory.Domain) e
 	if err != nil {
 		return err
 	}
-	g := &guest{m: m, vm: m.w.vm(definition.Name), domain: d, test: len(config["vif"]) == 0, installation: m.installs}
+	g := &guest{m: m, vm: m.w.vm(definition.Name), domain: d, config: config, test: len(config["vif"]) == 0, installation: m.installs}
 	g.ctx, g.end = context.WithCancel(m.w.ctx)
 	g.shutdown, g.askToShutDown = context.WithCancel(g.ctx)
 	for i, disk := range slices.DeleteFunc(config.Disks(), func(d xlcfg.Disk) bool { return d.CD }) {

@@ -74,8 +74,10 @@ func (w *world) probeNow(victim *machine) error {
 // mayInterrupt reports whether a command may itself end a VM's guest, or leave the VM with one copy.
 func (c *command) mayInterrupt(vm string) bool {
 	switch c.args[0] {
-	case "backup", "config", "recovery":
+	case "backup", "recovery":
 		return false
+	case "config":
+		return slices.Contains(c.args, "--restart") && slices.Contains(c.args, vm)
 	case "migrate", "move-copy", "protect", "reboot", "start", "stop", "grow":
 		return slices.Contains(c.args, vm)
 	}
