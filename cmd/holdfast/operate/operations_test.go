@@ -92,7 +92,12 @@ func TestOperationLosesItsOwner(t *testing.T) {
 	})
 	daemontest.RunVirtual(t, "power cut", func(t *testing.T) {
 		p, op := blockedMaintenance(t)
-		time.AfterFunc(time.Second, p.B.PowerOff)
+		off := make(chan struct{})
+		time.AfterFunc(time.Second, func() {
+			p.B.PowerOff()
+			close(off)
+		})
+		defer func() { <-off }()
 		client := api.ServiceClient(daemontest.Client(p.W.Socket), rpc.NewOperationsClient)
 		r, err := client.Wait(t.Context(), connect.NewRequest(&v1.WaitOperationRequest{Id: op.Id, Revision: op.Revision}))
 		require.NoError(t, err)
