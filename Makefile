@@ -91,6 +91,7 @@ PACKAGES   ?= holdfast holdfast-witness
 FORMATS    ?= deb rpm
 VERSION    ?= $(shell git log -1 --format=0.1.0~git%cd.%h --date=format:%Y%m%d%H%M%S 2>/dev/null || echo 0.1.0)
 ARCH       ?= amd64
+ISO        ?= out/holdfast-$(VERSION).iso
 STATICCHECK = honnef.co/go/tools/cmd/staticcheck@v0.8.2
 APIDIFF     = golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f
 # The commit whose Go API must keep working, and where that API is cached. A shallow clone or a source archive lacks the commit.
@@ -103,7 +104,7 @@ NO_RELEASED = the released commit $(RELEASED) is not in this checkout (a shallow
 HAVE_CC := $(shell command -v "$$($(GO) env CC)" >/dev/null 2>&1 && echo yes)
 
 .DEFAULT_GOAL := build
-.PHONY: cost-bench help build try test-deps debian-test-deps browser-test browser-bench script-test script-lint package firmware firmware-deps api reference certify campaign campaign-daemon campaign-coverage explore seeded overlay test test-all test-rest plain race bench ft-bench large-bench idle-bench import-deps disk-deps disk-test disk-bench portable apidiff lint fmt fuzz planted lab-deps lab-avx-deps lab lab-test lab-ci lab-baseline demo stock-deps stock-demo workload-deps workload-bench clean
+.PHONY: cost-bench help build try test-deps debian-test-deps browser-test browser-bench script-test script-lint package firmware firmware-deps iso iso-deps iso-test api reference certify campaign campaign-daemon campaign-coverage explore seeded overlay test test-all test-rest plain race bench ft-bench large-bench idle-bench import-deps disk-deps disk-test disk-bench portable apidiff lint fmt fuzz planted lab-deps lab-avx-deps lab lab-test lab-ci lab-baseline demo stock-deps stock-demo workload-deps workload-bench clean
 
 help: ## list the targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  \1\t/' | expand -t 12
@@ -135,6 +136,21 @@ firmware: ## build the package holdfast-firmware in out: UEFI for guests, from D
 
 firmware-deps: ## install what make firmware needs (Debian or a relative, as root)
 	@$(MAKE) --no-print-directory lab-deps LAB_PACKAGES='acpica-tools debian-archive-keyring dpkg-dev g++ nasm python3 uuid-dev'
+
+iso: GOFLAGS += -overlay=
+iso: iso-deps ## build the installation image in out: Debian 13 with Xen and Holdfast (MIRROR=URL: another mirror of Debian)
+	@$(MAKE) --no-print-directory firmware package FORMATS=deb ARCH=amd64 VERSION=$(VERSION)
+	CGO_ENABLED=0 GOOS=linux GOARCH=amd64 $(GO) build -trimpath -ldflags='-s -w' -o bin/package/ ./cmd/holdfast-install
+	@bash xen/package/iso/build.sh $(ISO) bin/package/holdfast-install \
+	  out/holdfast_$(VERSION)_amd64.deb out/holdfast-witness_$(VERSION)_amd64.deb out/holdfast-firmware_*.deb
+
+iso-deps: firmware-deps ## install what make iso needs (Debian 12 or later; as root or with sudo)
+	@$(MAKE) --no-print-directory lab-deps LAB_PACKAGES='mmdebstrap mtools squashfs-tools uidmap xorriso'
+
+iso-test: iso debian-test-deps ## install two hosts and a witness from the image in emulated machines, and operate them in Chromium
+	@$(MAKE) --no-print-directory lab-deps LAB_PACKAGES='iproute2 ovmf qemu-system-x86 qemu-utils'
+	HOLDFAST_ISO=$(abspath $(ISO)) $(GO) test -exec 'unshare --map-root-user --net' -count=1 -timeout 3h -parallel 3 -tags browser \
+	  -run TestInstalledServers -v ./xen/internal/testbed/try/browser
 
 api: ## write the Go code of the operators' API anew from its schema in xen/api/holdfast/v1
 	$(GO) run ./xen/api/generate
