@@ -138,7 +138,7 @@ firmware-deps: ## install what make firmware needs (Debian or a relative, as roo
 	@$(MAKE) --no-print-directory lab-deps LAB_PACKAGES='acpica-tools debian-archive-keyring dpkg-dev g++ nasm python3 uuid-dev'
 
 iso: GOFLAGS += -overlay=
-iso: iso-deps ## build the installation image in out: Debian 13 with Xen and Holdfast (MIRROR=URL: another mirror of Debian)
+iso: iso-deps ## build the installation image in out: Debian 13 with Xen and Holdfast
 	@$(MAKE) --no-print-directory firmware package FORMATS=deb ARCH=amd64 VERSION=$(VERSION)
 	CGO_ENABLED=0 GOOS=linux GOARCH=amd64 $(GO) build -trimpath -ldflags='-s -w' -o bin/package/ ./cmd/holdfast-install
 	@bash xen/package/iso/build.sh $(ISO) bin/package/holdfast-install \

@@ -10,7 +10,7 @@ here=$(dirname "$0")
 image=$1
 installer=$2
 shift 2
-mirror=${MIRROR:-http://deb.debian.org/debian}
+mirror=${HOLDFAST_MIRROR:-http://deb.debian.org}/debian
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/holdfast/iso
 umask 022
 

@@ -53,7 +53,7 @@ func startChromium(t testing.TB) context.Context {
 			chromedp.Flag("disable-background-networking", true),
 			chromedp.Flag("disable-component-update", true),
 			chromedp.Flag("no-proxy-server", true),
-			chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.*"),
+			chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.*, EXCLUDE "+serverNetwork+"*"),
 			chromedp.Flag("lang", "en-US"),
 		)...)
 		chromium.ctx, _ = chromedp.NewContext(allocator)
@@ -70,8 +70,9 @@ func startChromium(t testing.TB) context.Context {
 // tab is a browser tab with its own cookies and cache. Its test fails if the page reports an error, violates its content security
 // policy, opens a native dialog, or asks another origin for anything.
 type tab struct {
-	t   testing.TB
-	ctx context.Context
+	t     testing.TB
+	ctx   context.Context
+	limit time.Duration
 
 	mu       sync.Mutex
 	problems []string
@@ -80,7 +81,7 @@ type tab struct {
 }
 
 func newTab(t testing.TB) *tab {
-	b := &tab{t: t}
+	b := &tab{t: t, limit: limit}
 	ctx, cancel := chromedp.NewContext(startChromium(t), chromedp.WithNewBrowserContext(), chromedp.WithListener(b.observe))
 	b.ctx = ctx
 	t.Cleanup(func() {
@@ -161,7 +162,7 @@ func (b *tab) loadedBytes() int64 {
 }
 
 func run[T any](b *tab, action chromedp.Action[T]) (T, error) {
-	ctx, cancel := context.WithTimeout(b.ctx, limit)
+	ctx, cancel := context.WithTimeout(b.ctx, b.limit)
 	defer cancel()
 	return chromedp.Run(ctx, action)
 }
