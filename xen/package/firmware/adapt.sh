@@ -49,6 +49,15 @@ edit 's,^\[LibraryClasses.common.DXE_\(RUNTIME_\)\?DRIVER\],&\n  TimerLib|OvmfPk
 # An HVM guest has one PCI root bus. A search for 255 more asks the device model 8,000 times at every boot.
 edit 's/PrimaryBus <= PCI_MAX_BUS/PrimaryBus == 0/' OvmfPkg/Library/PciHostBridgeLibScan/ScanForRootBridges.c
 
+# Each timer tick polls the input devices through the device model. On a slow host that outlasts a tick of 10 ms, and the boot never
+# proceeds. So tick 100 ms after the polling has ended, and leave out USB, because the keyboard is a PS/2 one.
+cp "$(dirname "$0")/RestartTimer.h" OvmfPkg/LocalApicTimerDxe
+timer=OvmfPkg/LocalApicTimerDxe/LocalApicTimerDxe
+edit 's/^  NestedInterruptRestoreTPL (.*;/  RestartTimer (30);\n&\n  RestartTimer (1);/' $timer.c
+edit 's/^#include "LocalApicTimerDxe.h"/&\n#include "RestartTimer.h"/' $timer.c
+edit 's/\(define DEFAULT_TIMER_TICK_DURATION  *\)100000\b/\11000000/' $timer.h
+remove UhciDxe EhciDxe XhciDxe UsbBusDxe UsbKbDxe UsbMassStorageDxe
+
 # These serve the network stack, which is not built because it has no driver for the emulated NICs.
 remove Hash2DxeCrypto RngDxe
 
