@@ -422,6 +422,8 @@ func settings(a *author) {
 		a.add("wait 1s") // another member may get the next command
 		a.run("any", "invite user it --role admin")
 		a.add("wait 1s")
+		a.run("any", "access password it")
+		a.run("any", "access password it%s", pick(a, "", " --remove", " --remove-totp"))
 		a.run("any", "access remove it")
 	default:
 		a.run(pick(a, a.members...), "address --port %d", 9100+a.IntN(100))
