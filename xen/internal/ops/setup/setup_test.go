@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -225,7 +226,8 @@ func TestReinstalledHostKeepsItsNameAndLinks(t *testing.T) {
 	a, b := create(t, site), site.Install("b", member.Host)
 	site.Cable(a, b, "eth1")
 	site.Cable(a, b, "eth2")
-	join(t, site.Install("w", member.Witness), a)
+	w := site.Install("w", member.Witness)
+	join(t, w, a)
 	join(t, b, a)
 	before := a.Await(complete).Members[0]
 	require.Len(t, before.Addresses, 3)
@@ -237,27 +239,62 @@ func TestReinstalledHostKeepsItsNameAndLinks(t *testing.T) {
 	do(t, a, &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: &v1.Protect{Vm: "db", Level: "ha", Config: config}}})
 	protected := func(s *v1.StatusResponse) bool { return complete(s) && len(s.Vms) == 1 }
 	b.Await(protected)
+	requireData := func(m *installed.Machine) {
+		stored, err := os.ReadFile(filepath.Join(m.Folder, "disks", "db", "data"))
+		require.NoError(t, err)
+		require.True(t, bytes.Equal(data, stored))
+	}
 
 	// The founder has the VM's original disk, and the other host has a copy in its folder.
 	for _, pair := range [][2]*installed.Machine{{a, b}, {b, a}} {
 		lost, survivor := pair[0], pair[1]
 		lost.Reinstall()
 		survivor.Await(is(lost.Name, v1.Member_SILENT))
+		w.Await(is(lost.Name, v1.Member_SILENT))
 		join(t, lost, survivor)
 		require.Equal(t, lost.Name, survivor.Await(protected).Vms[0].OtherCopy)
 		lost.Await(protected)
-		stored, err := os.ReadFile(filepath.Join(lost.Folder, "disks", "db", "xvda.img"))
-		require.NoError(t, err)
-		require.True(t, bytes.Equal(data, stored))
+		requireData(lost)
 	}
 	after := a.Await(protected).Members[1]
 	require.Equal(t, before.Name, after.Name)
 	require.Equal(t, before.Addresses, after.Addresses)
+
+	// Now the kept disk has the only current copy.
+	b.PowerOff()
+	a.Await(func(s *v1.StatusResponse) bool {
+		return is("b", v1.Member_SILENT)(s) && s.Vms[0].State == v1.VM_ONE_COPY
+	})
+	a.Reinstall()
+	b.PowerOn()
+	w.Await(is("a", v1.Member_SILENT))
+	require.Contains(t, ask(a, "Join", plan(t, a, b)).ok(t)["warning"], "still a member, as a-old-4")
+	requireData(a)
+}
+
+func TestScreenAndSponsorFollowANewAddress(t *testing.T) {
+	t.Parallel()
+	site := installed.NewSite(t)
+	a := create(t, site)
+	before := a.Fingerprint()
+	a.PowerOff()
+	config, err := member.ReadConfig(a.Path("holdfast.toml"))
+	require.NoError(t, err)
+	a.IP, a.Console = "127.0.0.99", strings.Replace(a.Console, a.IP, "127.0.0.99", 1)
+	config.Network.Management, config.API.Listen = a.IP, a.Console
+	require.NoError(t, config.Write(a.Path("holdfast.toml")))
+	a.PowerOn()
+	require.NotEqual(t, before, a.Fingerprint())
+	require.Equal(t, a.Fingerprint(), post(a.Console, nil, nil).fingerprint)
+	a.Await(func(s *v1.StatusResponse) bool { return strings.HasPrefix(s.Members[0].Addresses["mgmt"], a.IP) })
+	join(t, site.Install("b", member.Host), a)
 }
 
 func TestReplacedHostThatReturnsDoesNotTakeItsNameBack(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
 		p := daemontest.Start(t)
+		spare := p.Join("c")
+		spare.Stop()
 		replace := func(name string) error {
 			_, err := daemontest.Client(p.A.Socket).Invite(t.Context(), connect.NewRequest(&v1.InviteRequest{Role: "host", Name: name, Replace: true}))
 			return err
@@ -265,18 +302,18 @@ func TestReplacedHostThatReturnsDoesNotTakeItsNameBack(t *testing.T) {
 		require.ErrorContains(t, replace("b"), "b is running")
 		require.ErrorContains(t, replace("w"), "no host named")
 		p.B.PowerOff()
-		time.Sleep(time.Minute)
+		time.Sleep(15 * time.Second)
 		require.NoError(t, replace("b"))
 		p.B.PowerOn()
-		time.Sleep(time.Minute)
+		time.Sleep(15 * time.Second)
 		p.A.Await(is("b", v1.Member_WELL)) // nobody has taken it yet
 
 		p.B.PowerOff()
-		time.Sleep(time.Minute)
+		time.Sleep(15 * time.Second)
 		require.NoError(t, replace("b"))
-		p.Join("b")
+		p.Replace(spare, "host", "b")
 		p.B.PowerOn()
-		time.Sleep(time.Minute)
+		time.Sleep(15 * time.Second)
 		p.A.Await(is("b-old-2", v1.Member_WELL))
 	})
 }

@@ -52,7 +52,8 @@ const steps = () => [
 /** @param {import("../core/live.js").Pool} pool */
 export function checklistPage({ status }) {
   // The checks load the network, so they run again only on request, or when a member or a VM has changed.
-  const version = [...status.members, ...status.vms].map(({ name, state }) => name + state).join();
+  const members = status.members.map(({ name, state, vote, links }) => [name, state, vote, links.map(({ up }) => up)]);
+  const version = [members, status.vms.map(({ name, state }) => [name, state])].join();
   const report = resource("checklist", version, () => call("Diagnostics/Doctor", {}));
   const again = h(
     "button",
