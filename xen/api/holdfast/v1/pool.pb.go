@@ -4299,7 +4299,7 @@ type Configure struct {
 	// From Configuration. If set, the operation is refused if the configuration or its pending changes are no longer the same.
 	Revision string `protobuf:"bytes,13,opt,name=revision,proto3" json:"revision,omitempty"`
 	// Apply all pending changes now: shut the VM down, as stop does, and start it. The pool completes that even if the responding
-	// member fails. A VM that is off stays off, and one without changes keeps running.
+	// member fails. It is refused for a VM that is off. One without changes keeps running.
 	Restart       bool `protobuf:"varint,14,opt,name=restart,proto3" json:"restart,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
