@@ -50,7 +50,9 @@ func (j *job) grubSettings() string {
 			settings = append(settings, fmt.Sprintf(`%s="$%[1]s %s"`, variable, options))
 		}
 	}
-	if !j.isHost() {
+	if j.isHost() {
+		extend("GRUB_CMDLINE_XEN", "ucode=scan") // dom0 cannot load the microcode in its initramfs
+	} else {
 		settings = append(settings, "GRUB_DEFAULT=0") // xen.cfg has chosen Xen
 	}
 	extend("GRUB_CMDLINE_LINUX", j.KernelOptions)

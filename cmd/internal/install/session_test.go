@@ -137,7 +137,7 @@ func TestTypedInstallationAndReinstallation(t *testing.T) {
 		"/etc/chrony/sources.d/holdfast.sources": "server 10.0.0.1 iburst",
 		"/var/lib/holdfast/copies-mounted":       "/var/lib/holdfast/disks",
 		hostprep.InterfacesFile:                  "xenbr0 inet static\n\taddress 10.0.0.11/24\n\tgateway 10.0.0.1\n\tbridge_ports eno1",
-		hostprep.GRUBMenu:                        "xen dom0_mem=1024M,max:1024M com2=57600,8n1 console=com2,vga\ndom0 console=tty0 console=hvc0\n",
+		hostprep.GRUBMenu:                        "xen dom0_mem=1024M,max:1024M ucode=scan com2=57600,8n1 console=com2,vga\ndom0 console=tty0 console=hvc0\n",
 	}) {
 		assert.Contains(t, system[file], want)
 	}
