@@ -12,7 +12,6 @@ import (
 	"golang.org/x/term"
 
 	"holdfast/cmd/internal/hostprep"
-	"holdfast/cmd/internal/program"
 	"holdfast/reports/textfile"
 	"holdfast/xen/member"
 )
@@ -42,8 +41,7 @@ change the network's configuration, it says why and leaves it alone.`,
 					return err
 				}
 			}
-			system := hostprep.System{Root: "/", Run: program.Exec, Out: a.out, DryRun: dryRun}
-			return system.Prepare(options)
+			return hostprep.Running(a.out, dryRun).Prepare(options)
 		},
 	}
 	f := cmd.Flags()

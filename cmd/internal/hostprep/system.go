@@ -31,6 +31,11 @@ type System struct {
 	err     error
 }
 
+// Running returns the system on which this process runs.
+func Running(out io.Writer, dryRun bool) *System {
+	return &System{Root: "/", Run: program.Exec, Out: out, DryRun: dryRun}
+}
+
 // Err returns the first error.
 func (s *System) Err() error { return s.err }
 

@@ -191,6 +191,8 @@ func (j *job) configure() error {
 		s.Append("/etc/fstab", "UUID="+j.layout.EFI.UUID+" /boot/efi vfat umask=0077,nofail 0 0\n")
 		s.RecordArray(j.layout.EFI)
 	}
+	// systemd never tries again if a slow machine misses its default of 90 s, which would leave it without its copies or its getty.
+	s.Write("/etc/systemd/system.conf.d/holdfast.conf", "[Manager]\nDefaultDeviceTimeoutSec=5min\n")
 	j.configureNetwork(s)
 	if j.isHost() {
 		s.FixDom0Memory(j.dom0MiB)
