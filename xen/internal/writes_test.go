@@ -56,7 +56,7 @@ var writers = map[string]map[string]int{
 		"xen/internal/base/staging/staging.go": 3,
 	},
 	"the pool's ISO images, in folders of their own": {
-		"xen/internal/pool/discs/store.go": 3,
+		"xen/internal/ops/discs/store.go": 3,
 	},
 	"the set-up service's files in /etc, under fixed names, and the programs that it runs": {
 		"xen/internal/base/cabling/assign.go":   2,
