@@ -149,6 +149,7 @@ func TestNICsGetWhatTheyAreGiven(t *testing.T) {
 		}
 		require.Contains(t, isRefused(t, g.A, "config", "db", "--from", edited(mac, dotted)), "would be misread")
 		require.Contains(t, succeeds(t, g.A, "config", "db", "--from", edited(",vlan=30", "")), "NIC 1 keeps vlan=30")
-		require.Contains(t, succeeds(t, g.A, "config", "db", "--remove-nic", "1", "--add-nic", "mac="+mac), "add NIC 1 ("+mac+" on the default bridge)")
+		require.Contains(t, succeeds(t, g.A, "config", "db", "--remove-nic", "1", "--add-nic", "mac="+mac),
+			"put NIC 1 on the default bridge instead of the default bridge in VLAN 30")
 	})
 }
