@@ -13,7 +13,7 @@ import (
 )
 
 // Every request is checked against these limits before a Member gets it, because the loop that plans a command also sends the
-// heartbeats: a request that keeps it busy for two seconds causes a failover. docs/limits.md states them.
+// heartbeats: a request that keeps it busy for two seconds causes a failover. docs/reference/sizes.md states them.
 const (
 	// largest is the size of a whole request. It has room for a file, with the escapes of JSON.
 	largest = 1 << 20

@@ -7,7 +7,7 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// The limits that docs/limits.md states. They protect a daemon whose first job is to run VMs.
+// The limits that docs/reference/sizes.md states. They protect a daemon whose first job is to run VMs.
 const (
 	maxHeaderBytes        = 32 << 10 // browsers send the cookies of other services on the same address too
 	maxBodyBytes          = 256 << 10
