@@ -15,6 +15,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 
 	"holdfast/cmd/internal/hostprep"
@@ -151,9 +152,15 @@ func (s *session) unattended(a *answers) error {
 			`and reboot. To install again, give "reinstall" a new value in that file.`)
 		return nil
 	}
+	// The file may be older than the VMs, and is used again once the system disk has failed. So it does not confirm their loss (R11).
+	advice := "also name the disk in disks.destroy"
+	if slices.ContainsFunc(s.disks, storage.Disk.ShowsVMs) {
+		a.Disks.Destroy = nil
+		advice = "answer the questions: disks.destroy is ignored on a machine that has had VMs"
+	}
 	j, err := s.newJob(*a, s.disks)
 	if errors.Is(err, storage.ErrProtected) {
-		return fmt.Errorf("%w. To destroy that data, also name the disk in disks.destroy", err)
+		return fmt.Errorf("%w. To destroy that data, %s", err, advice)
 	}
 	if err != nil {
 		return err

@@ -204,6 +204,19 @@ func TestAnswerFileIsUsedUntilItHasSucceeded(t *testing.T) {
 	assert.Equal(t, patients, storagetest.Load(t, m.disks[0]+"p4"))
 }
 
+func TestOldAnswerFileDoesNotDestroyNewCopies(t *testing.T) {
+	m := newMachine(t, 6, 2, 1)
+	storagetest.Run(t, "mkfs.ext4", m.disks[1])
+	files{"/claims.json": "damaged"}.Store(t, m.disks[1])
+	m.putAnswers(fmt.Sprintf("role = 'host'\ndisks.copies = ['%s']\ndisks.destroy = ['%[1]s']", m.disks[1]))
+	require.Contains(t, m.boot(), complete)
+	patients.Store(t, m.disks[1]+"p4")
+
+	storagetest.Run(t, "wipefs", "--all", m.disks[0]+"p3") // the system is lost, and the machine boots the forgotten medium
+	assert.Regexp(t, `KEEP .* Holdfast's copies of db(?s:.*)`+complete, m.boot())
+	assert.Equal(t, patients, storagetest.Load(t, m.disks[1]+"p4"))
+}
+
 // meanwhile is an empty input that does something when it is read.
 type meanwhile func()
 

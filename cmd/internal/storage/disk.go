@@ -91,6 +91,14 @@ func (d Disk) HasSystem() bool {
 	return true
 }
 
+// ShowsVMs reports whether the disk shows that Holdfast has had VMs on this machine, or has copies that are too damaged to tell.
+func (d Disk) ShowsVMs() bool {
+	return slices.ContainsFunc(d.Volumes, func(v Volume) bool {
+		damaged := v.Folder != "" && v.Doubt != "" || v.Doubt == damagedTable
+		return len(v.VMs) > 0 || len(v.claims) > 0 || damaged
+	})
+}
+
 // String identifies the disk for a person.
 func (d Disk) String() string {
 	parts := []string{fmt.Sprintf("%.1f GiB", float64(d.Bytes)/gib)}

@@ -84,11 +84,13 @@ func TestDamagedCopiesAreKept(t *testing.T) {
 	writeAt(t, layout.Copies.Path, 0, make([]byte, 4096))
 	_, err = applyTo(t, program.Exec, path)
 	assert.ErrorIs(t, err, ErrProtected)
+	assert.True(t, survey(t, path).ShowsVMs())
 
 	storagetest.Run(t, "partx", "--delete", path)
 	writeAt(t, path, 0, make([]byte, mib))
 	_, err = applyTo(t, program.Exec, path)
 	assert.ErrorContains(t, err, "damaged partition table")
+	assert.True(t, survey(t, path).ShowsVMs())
 }
 
 func TestSurveyFindsDataWithoutWriting(t *testing.T) {
@@ -98,6 +100,7 @@ func TestSurveyFindsDataWithoutWriting(t *testing.T) {
 		"Holdfast's copies of db":   {"/var/lib/holdfast/disks/db/record": ""},
 		"Holdfast's copies of mail": {claims: `{"claims":[{"vm":"mail","state":"held","path":"/srv/mail.img"}]}`, "/srv/mail.img": ""},
 		`ext4 "my data" (its list of VMs' disks cannot be read)`: {claims: "{"},
+		"a Holdfast system (may hold disks of VMs)":              {"/var/lib/holdfast/identity.json": "", "/srv/vms/copies/db/marks": ""},
 	} {
 		path := storagetest.NewDisk(t, 1)
 		storagetest.Run(t, "mkfs.ext4", "-L", "my data", path)

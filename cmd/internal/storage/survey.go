@@ -71,6 +71,8 @@ func Survey(run program.Runner, paths []string) ([]Disk, error) {
 	return disks, nil
 }
 
+const damagedTable = "a damaged partition table names Holdfast's copies"
+
 func surveyDisk(run program.Runner, b blockDevice) Disk {
 	d := Disk{Path: b.Path, Model: strings.TrimSpace(b.Model), Serial: strings.TrimSpace(b.Serial), Bytes: b.Size}
 	if b.mounted() {
@@ -86,7 +88,7 @@ func surveyDisk(run program.Runner, b blockDevice) Disk {
 		d.Volumes = surveyVolumes(run, b)
 	}
 	if len(b.Children) == 0 && strings.Contains(ends, nameCopies) && d.Volumes[0].Type == "" {
-		d.Volumes[0].Doubt = "a damaged partition table names Holdfast's copies"
+		d.Volumes[0].Doubt = damagedTable
 	}
 	switch {
 	case slices.ContainsFunc(d.Volumes, Volume.HasAnswers):
@@ -165,6 +167,8 @@ func surveyVolume(run program.Runner, path string) Volume {
 	case err != nil, v.Name == nameCopies && !searchable:
 		v.Doubt = "cannot be read, and may hold disks of VMs"
 	case !searchable && (v.Array != "" || !slices.Contains(harmlessTypes, v.Type)):
+		v.Doubt = "may hold disks of VMs"
+	case v.Installed && len(v.claims) == 0 && !v.protected(): // earlier releases have no claims that lead to their files
 		v.Doubt = "may hold disks of VMs"
 	}
 	return v
