@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 
 	"golang.org/x/sys/unix"
 )
@@ -24,11 +25,15 @@ func (p Place) mounted() error {
 	if err := os.MkdirAll(home, 0o700); err != nil {
 		return err
 	}
+	known, err := os.ReadFile(p.Mounted)
+	system := "/"
+	if string(known) == home+"\nmount-point\n" { // a separate /var must not pass for the file system of the copies
+		known, system = []byte(home), filepath.Dir(home)
+	}
 	var there, first unix.Stat_t
-	if err := errors.Join(unix.Stat(home, &there), unix.Stat("/", &first)); err != nil {
+	if err := errors.Join(unix.Stat(home, &there), unix.Stat(system, &first)); err != nil {
 		return err
 	}
-	known, err := os.ReadFile(p.Mounted)
 	switch apart := there.Dev != first.Dev; {
 	case err != nil && !errors.Is(err, os.ErrNotExist):
 		return err

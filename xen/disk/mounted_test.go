@@ -85,3 +85,18 @@ func rememberConcurrently(t *testing.T, home string) {
 		require.NoError(t, os.Remove(mounted))
 	}
 }
+
+func TestMountPointOnASeparateVar(t *testing.T) {
+	state, err := os.MkdirTemp("/dev/shm", "holdfast")
+	if err != nil {
+		t.Skip("no other file system here: ", err)
+	}
+	defer os.RemoveAll(state)
+	home := filepath.Join(state, "disks")
+	place := Place{Folder: filepath.Join(home, "db"), Mounted: filepath.Join(state, "mounted")}
+	require.NoError(t, os.WriteFile(place.Mounted, []byte(home+"\nmount-point\n"), 0o600))
+	require.NoError(t, os.Symlink("/", home)) // stands for a mount
+	require.NoError(t, place.CheckMounted())
+	require.NoError(t, os.Remove(home))
+	require.ErrorIs(t, place.CheckMounted(), ErrNotMounted)
+}

@@ -20,7 +20,7 @@ const (
 func (s *System) MountCopies(v storage.Volume) {
 	const options = "noatime,nofail,x-systemd.before=holdfastd.service,x-systemd.before=holdfast-setup.service"
 	s.MakeFolder(copiesFolder)
-	s.WritePrivate(mountedFile, copiesFolder)
+	s.WritePrivate(mountedFile, copiesFolder+"\nmount-point\n")
 	s.RecordArray(v)
 	if v.Folder == "/" {
 		s.Append("/etc/fstab", fmt.Sprintf("UUID=%s %s %s %s 0 0\n", v.UUID, copiesFolder, v.Type, options))

@@ -177,7 +177,7 @@ func TestDiskForCopies(t *testing.T) {
 
 	d.mustPrepare(confirmed, false)
 	assert.Regexp(t, `^UUID=\S{36} /var/lib/holdfast/disks xfs \S*nofail`, d.files()["/etc/fstab"])
-	assert.Equal(t, copiesFolder, d.files()[mountedFile])
+	assert.Equal(t, copiesFolder+"\nmount-point\n", d.files()[mountedFile])
 	assert.Contains(t, d.mustPrepare(confirmed, false), "nothing to change")
 
 	reinstalled := newDebian(t, nil)
