@@ -11,6 +11,14 @@ type diagnostics struct {
 	*support.Collector
 }
 
+// machineRoot is like SystemRoot, which a witness does not have.
+func (cfg *Config) machineRoot() string {
+	if cfg.InspectMachine {
+		return "/"
+	}
+	return cfg.SystemRoot
+}
+
 func (p *parts) openDiagnostics(cfg *Config) {
 	var system doctor.System
 	if cfg.InspectMachine {

@@ -210,7 +210,7 @@ func (p *parts) openManagement(cfg *Config) {
 	p.inventory = inventory.New(inventory.Config{
 		Node: p.node, Events: p.events, Cluster: p.cluster, Guests: p.guests, Volumes: p.volumes,
 		Shared: p.shared, Toolstack: p.toolstack, Hypervisor: cfg.Hypervisor, Screener: p.can.Screener, CPUMeter: p.can.CPUMeter,
-		Lister: p.can.Lister, Immovable: cfg.Hooks.Immovable,
+		Lister: p.can.Lister, Immovable: cfg.Hooks.Immovable, Root: cfg.machineRoot(),
 	})
 	p.copies = copies.New(copies.Config{Node: p.node, Cluster: p.cluster, Guests: p.guests, Volumes: p.volumes})
 	p.discs = discs.New(discs.Config{

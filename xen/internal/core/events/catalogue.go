@@ -212,6 +212,8 @@ var (
 var (
 	AddressChanged = define("address-changed", Normal, "The addresses of {member} have changed: {changes}.")
 	VoteMoved      = define("vote-moved", Normal, "The vote of {from} has moved to {to}. The voting members are now {voters}.")
+	RAIDDegraded   = define("raid-degraded", Warning, "The software RAID on {member} lacks a disk in {arrays}.").clearedBy("raid-restored").reportedAs(ProblemRAIDDegraded)
+	RAIDRestored   = define("raid-restored", Normal, "The software RAID on {member} is no longer degraded.")
 	ClockSkew      = composed("clock", Warning, "A member's clock differs from that of this member.")
 	Clone          = notice(model.NoticeClone, Warning, "{detail}").means("A second machine with the key of another member was refused.")
 	Excluded       = composed("excluded", Critical, "The other members refuse this member.")
@@ -257,6 +259,7 @@ var (
 	ProblemHostLost      = problem("host-lost", Warning, "host %s is unreachable", "hosts %s are unreachable", "the host is reachable, or has left the pool")
 	ProblemWitnessLost   = problem("witness-lost", Warning, "witness %s is unreachable", "witnesses %s are unreachable", "the witness is reachable, or has left the pool")
 	ProblemOutOfService  = problem("out-of-service", Warning, "%s is out of service", "%s are out of service", "an operator has run `holdfast clear`")
+	ProblemRAIDDegraded  = problem("raid-degraded", Warning, "the software RAID on %s is degraded", "the software RAID on %s is degraded", "its arrays are rebuilt")
 	ProblemNetworkDown   = problem("network-down", Warning, "the guest network on %s is down", "the guest networks on %s are down", "the host has the guest network again")
 	ProblemUnbootable    = problem("unbootable", Warning, "%s could not boot on its other host", "%s could not boot on their other hosts", "that host has what the VM needs")
 	ProblemOneCopy       = problem("one-copy", Warning, "%s has only one copy", "%s have only one copy", "a resync starts, or the VM is switched off")

@@ -17,6 +17,7 @@ var (
 	CannotLeave       = define("CANNOT_LEAVE", "{member} cannot hand over all its copies. The command cancels its departure.").resolvedBy("resume {member}")
 	StillVotes        = define("STILL_VOTES", "{member} has left the pool, but must keep running until another member has its vote.")
 	ClockSkew         = define("CLOCK_SKEW", "The clock of {member} differs from that of the member that was asked.")
+	RAIDDegraded      = define("RAID_DEGRADED", "A software RAID array on {member} lacks a disk.")
 	VersionsDiffer    = define("VERSIONS_DIFFER", "The software versions of {member} and another host rule out level ft between them.")
 	WatchdogReset     = define("WATCHDOG_RESET", "{member} runs a VM on shared storage without quorum, so its watchdog will reset it.")
 	WatchdogUnusable  = define("WATCHDOG_UNUSABLE", "{member} is unfit for VMs on shared storage.")

@@ -10,6 +10,7 @@ import (
 	"holdfast/engine/pool"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/internal/core/events"
+	"holdfast/xen/internal/core/todo"
 	"holdfast/xen/internal/vm/guestconfig"
 )
 
@@ -38,6 +39,11 @@ func checkMembers(s *survey, r *report) string {
 		if m.State == v1.Member_MAINTENANCE {
 			r.add(warning, about(m), "%s is in maintenance, so it takes over no VM.", m.Name).
 				remedy("Return it to service when the work is done.").command("holdfast resume %s", m.Name)
+		}
+		degraded := func(item *v1.ToDo) bool { return todo.Is(item, todo.RAIDDegraded) && item.Member == m.Name }
+		if slices.ContainsFunc(s.status.ToDoItems, degraded) {
+			r.add(warning, about(m), "The software RAID on %s is degraded, so it may not survive the failure of another disk.", m.Name).
+				remedy("Replace the failed disk, unless a recovery is running on %s.", m.Name).command("cat /proc/mdstat")
 		}
 	}
 	return "All members answer, and the pool has quorum."

@@ -267,3 +267,8 @@ func TestSlowRepliesQualifyTheClockCheck(t *testing.T) {
 	p.b.clockError = 30 * time.Second
 	assert.Contains(t, checkClocks(p.survey, &report{}), "give or take 30s")
 }
+
+func TestRuleForDegradedRAID(t *testing.T) {
+	degrade := func(p plant) { p.status.ToDoItems = []*v1.ToDo{{Code: "RAID_DEGRADED", Member: "w"}} }
+	testRules(t, []ruleCase{{"on the witness", degrade, "WARNING members w", "cat /proc/mdstat"}})
+}

@@ -8,6 +8,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/core/todo"
 	"holdfast/xen/internal/pool/copies"
 )
@@ -89,6 +90,11 @@ func (w *view) memberToDo(m *v1.Member) (items []todo.Item) {
 			text := fmt.Sprintf("link %s between %s and %s is down. Check the cable.", l.Name, w.node.SelfName(), m.Name)
 			items = append(items, todo.LinkDown.Item("", m.Name, text))
 		}
+	}
+	if arrays := w.cfg.Inventory.DegradedArrays(id); len(arrays) > 0 {
+		text := fmt.Sprintf("the software RAID on %s lacks a disk in %s. Replace the failed disk, unless /proc/mdstat there shows a recovery.",
+			m.Name, events.List(arrays))
+		items = append(items, todo.RAIDDegraded.Item("", m.Name, text))
 	}
 	broken, causes := w.cfg.Inventory.Broken(id), w.cfg.Inventory.BrokenToDo(id)
 	for _, vm := range slices.Sorted(maps.Keys(broken)) {

@@ -177,6 +177,8 @@ type Readiness struct {
 	Unprotected []string `json:"unprotected,omitempty"`
 	// Discs are the IDs of the pool's ISO images that it has.
 	Discs []string `json:"discs,omitempty"`
+	// DegradedArrays are its software RAID arrays that lack a disk, such as md127.
+	DegradedArrays []string `json:"degradedArrays,omitempty"`
 }
 
 // Checkpoints says how a guest is stopped for its checkpoints. The fields are those of the operators' API.

@@ -39,6 +39,7 @@ type Config struct {
 	Lister     hypervisor.Lister     // may be nil
 	CPUMeter   hypervisor.CPUMeter   // may be nil
 	Immovable  func(vm string) bool  // see daemon.Hooks; may be nil
+	Root       string                // the directory that has this machine's /sys; empty: the member is simulated
 }
 
 // Inventory is what one member knows of all of them.
@@ -75,6 +76,7 @@ type Inventory struct {
 	hotplugScan time.Time // when the last one ended
 
 	unprotected [model.MaxNode + 1][]string // see Unprotected
+	degraded    [model.MaxNode + 1][]string // see DegradedArrays
 
 	discs map[model.NodeID][]string // see SetDiscs; another host has no entry until it has reported
 }
@@ -106,6 +108,9 @@ func New(cfg Config) *Inventory {
 // Run keeps the inventory up to date until the node ends. It is not for the loop.
 func (inv *Inventory) Run() {
 	go inv.watchCandidates()
+	if inv.cfg.Root != "" {
+		go inv.watchArrays()
+	}
 	if inv.cfg.Hypervisor != nil {
 		go inv.watchFitness()
 	}

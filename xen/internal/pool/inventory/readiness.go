@@ -11,6 +11,7 @@ func (inv *Inventory) Readiness() *cluster.Readiness {
 	return &cluster.Readiness{
 		Voters: n.Voters(), CanVote: n.CanVote(), Broken: inv.Broken(n.Self()), Unbootable: inv.unbootable, Unchecked: inv.Unchecked(),
 		Stale: inv.Stale(n.Self()), BrokenToDo: inv.BrokenToDo(n.Self()), Unprotected: inv.Unprotected(n.Self()), Discs: inv.discs[n.Self()],
+		DegradedArrays: inv.degraded[n.Self()],
 	}
 }
 
@@ -19,5 +20,6 @@ func (inv *Inventory) NoteReadiness(id model.NodeID, r *cluster.Readiness) {
 	inv.members[id].broken, inv.members[id].unbootable = r.Broken, r.Unbootable
 	inv.members[id].stale, inv.members[id].brokenToDo = r.Stale, r.BrokenToDo
 	inv.unprotected[id] = r.Unprotected
+	inv.degraded[id] = r.DegradedArrays
 	inv.discs[id] = r.Discs
 }

@@ -6,6 +6,7 @@ import (
 
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/internal/core/events"
+	"holdfast/xen/internal/core/todo"
 	"holdfast/xen/internal/observe/status"
 )
 
@@ -57,6 +58,11 @@ func Assess(o status.Observation) []Problem {
 		}
 		if v.Backups.GetFailure() != "" {
 			problems = append(problems, Problem{Kind: events.ProblemBackupFailing, Name: v.Name, VM: v.Name})
+		}
+	}
+	for _, item := range o.ToDoItems {
+		if todo.Is(item, todo.RAIDDegraded) {
+			problems = append(problems, Problem{Kind: events.ProblemRAIDDegraded, Name: item.Member, Members: []string{item.Member}})
 		}
 	}
 	return problems

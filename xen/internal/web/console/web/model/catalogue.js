@@ -16,6 +16,7 @@ export const conditions = {
   "no-quorum": { clearedBy: ["heard"], anySubject: true },
   "policy-broken": { clearedBy: ["policy-kept"], anySubject: false },
   "power-down": { clearedBy: ["powered-up"], anySubject: true },
+  "raid-degraded": { clearedBy: ["raid-restored"], anySubject: false },
   "recovery-late": { clearedBy: ["recovery-point", "recovery-removed"], anySubject: false },
   redirected: { clearedBy: ["direct"], anySubject: false },
   retired: { clearedBy: ["cleared"], anySubject: true },
