@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"holdfast/xen/internal/base/staging"
 	"holdfast/xen/internal/core/node"
 )
 
@@ -104,7 +105,7 @@ func readStore(system System, mounts []mount, p place) store {
 		}
 	}
 	if p.use == useCopies {
-		s.Holes = holesBelow(system, p.path)
+		s.Holes = holesBelow(system, p.path) + holesBelow(system, string(staging.In(p.path)))
 	}
 	if device == "" {
 		m := mountOf(mounts, resolved)

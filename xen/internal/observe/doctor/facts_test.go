@@ -178,6 +178,14 @@ func TestADirectoryIsOnItsInnermostMount(t *testing.T) {
 	assert.NotEmpty(t, stores[3].SpaceError)
 }
 
+func TestHolesIncludeThoseOfCreatedAndImportedVMs(t *testing.T) {
+	f := newFixture(raid)
+	for _, file := range []string{"db/data", ".imported/web-1/xvda.raw"} {
+		f.MapFS["srv/my copies/"+file] = &fstest.MapFile{Data: make([]byte, 4096), Sys: &syscall.Stat_t{}}
+	}
+	assert.EqualValues(t, 8192, readStorage(f, []place{{use: useCopies, path: "/srv/my copies"}}).Stores[0].Holes)
+}
+
 func TestMemoryIsReadFromMeminfo(t *testing.T) {
 	assert.Equal(t, memory{Total: 4 << 30, Available: 1 << 20}, readMemory(newFixture("proc/meminfo=MemTotal:  4194304 kB|MemFree: 1 kB|MemAvailable: 1024 kB")))
 	assert.NotEmpty(t, readMemory(newFixture("")).Error)
