@@ -9,16 +9,13 @@ import (
 	"holdfast/xen/xlcfg"
 )
 
-// highestVLAN is that of IEEE 802.1Q.
-const highestVLAN = 4094
-
 // setNIC carries out a change that may come from a browser, so nothing in it can become another option of the NIC.
 func (t *xlText) setNIC(change NICChange) error {
 	switch {
 	case change.Bridge != nil && !bridgeName.MatchString(*change.Bridge):
 		return fmt.Errorf("%q is not the name of a bridge", *change.Bridge)
-	case change.VLAN != nil && *change.VLAN > highestVLAN:
-		return fmt.Errorf("there is no VLAN %d. Use a number from 1 to %d", *change.VLAN, highestVLAN)
+	case change.VLAN != nil && *change.VLAN > maxVLAN:
+		return fmt.Errorf("there is no VLAN %d. Use a number from 1 to %d", *change.VLAN, maxVLAN)
 	case change.NIC == "":
 		return t.addNIC(change.applyTo(t.newNIC()))
 	}
