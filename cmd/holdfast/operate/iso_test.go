@@ -89,6 +89,39 @@ func TestISOFromUploadToDelete(t *testing.T) {
 	})
 }
 
+func TestISOUploadFromAnotherMachine(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		p, logIn := remotePool(t)
+		path, data := saveISO(t, "os.iso", api.DiscChunkBytes)
+		logIn("it", "admin").expect(0, "os.iso is on a, b.", "iso", "upload", path)
+		requireISO(t, p.B, data)
+	})
+}
+
+func TestISOIsReadOnceWhileItWaitsForQuorum(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		p := daemontest.Start(t)
+		_, data := saveISO(t, "os.iso", 7)
+		write := uploadHead(t, p.A, data)
+		p.B.PowerOff()
+		p.W.PowerOff()
+		p.A.Await(func(s *v1.StatusResponse) bool { return !s.Majority })
+		_, err := write(api.DiscHeadBytes, data[api.DiscHeadBytes:])
+		require.NoError(t, err)
+
+		// Another reading would notice the zeros, and delete the file.
+		file := requireISO(t, p.A, data)
+		require.NoError(t, os.WriteFile(file, make([]byte, len(data)), 0o600))
+		time.Sleep(time.Minute)
+		require.Equal(t, []string{file}, isoFiles(t, p.A))
+		require.NoError(t, os.WriteFile(file, data, 0o600))
+
+		p.B.PowerOn()
+		time.Sleep(time.Minute)
+		requireISO(t, p.B, data)
+	})
+}
+
 func TestISORefusalsLeaveNothing(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
 		p := daemontest.Start(t)

@@ -21,6 +21,7 @@ type attempts struct {
 	since      time.Time
 	mismatches int
 	notBefore  time.Time
+	sha256     string // of a verified upload, so that a host without quorum does not read it over and over
 }
 
 func (l *Library) run() {
@@ -93,7 +94,7 @@ func (l *Library) reconcile(ctx context.Context, c *catalogue, known map[image]*
 		var err error
 		switch bytes, verified := l.store.progress(i); {
 		case i.uploading() && i.Receiver == l.node.Self() && bytes == i.Bytes:
-			err = l.completeUpload(ctx, i)
+			err = l.completeUpload(ctx, i, known[i])
 		case !i.uploading() && !verified && !time.Now().Before(known[i].notBefore):
 			err = l.obtain(ctx, i, known[i])
 		default:
@@ -117,20 +118,24 @@ func (l *Library) publish(c *catalogue) {
 	l.node.Post(func() { l.cfg.Held(held) })
 }
 
-func (l *Library) completeUpload(ctx context.Context, i image) error {
-	sum, err := l.store.verify(ctx, i)
-	if errors.Is(err, errMismatch) {
-		return l.discard(ctx, i, errMismatch.Error())
-	}
-	if err != nil {
-		return err
+// completeUpload verifies an upload that has arrived here, and commits its hash.
+func (l *Library) completeUpload(ctx context.Context, i image, a *attempts) error {
+	if a.sha256 == "" {
+		sum, err := l.store.verify(ctx, i)
+		if errors.Is(err, errMismatch) {
+			return l.discard(ctx, i, errMismatch.Error())
+		}
+		if err != nil {
+			return err
+		}
+		a.sha256 = sum
 	}
 	return l.update(ctx, func(c *catalogue) error {
 		now := c.find(i.ID)
 		if now == nil || !now.uploading() {
 			return errChanged
 		}
-		now.SHA256 = sum
+		now.SHA256 = a.sha256
 		return nil
 	})
 }
