@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"connectrpc.com/connect"
@@ -45,6 +46,27 @@ func testMachinesJoinAtOnce(t *testing.T) {
 		require.Empty(t, taken[i.ID], "%s has the same number", i.Name)
 		taken[i.ID] = i.Name
 	}
+}
+
+func TestOneTokenAdmitsOneOfSeveralMachines(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		p := daemontest.Start(t)
+		answer, err := daemontest.Client(p.B.Socket).Invite(t.Context(), connect.NewRequest(&v1.InviteRequest{Role: "host"}))
+		require.NoError(t, err)
+		token, err := member.ParseToken(answer.Msg.Token)
+		require.NoError(t, err)
+		var group sync.WaitGroup
+		var admitted atomic.Int32
+		for i := range 6 {
+			group.Go(func() {
+				if _, err := member.JoinOver(t.Context(), p.Links, token, "new"+strconv.Itoa(i), [model.NumLinks]string{}); err == nil {
+					admitted.Add(1)
+				}
+			})
+		}
+		group.Wait()
+		require.EqualValues(t, 1, admitted.Load())
+	})
 }
 
 // TestNumbersOfNewMembers: no two machines get the same number, though other members take them in at the same moment.

@@ -3,6 +3,7 @@ package cluster
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"net"
@@ -112,7 +113,10 @@ func (c *Cluster) redeem(m *link.Member, secret []byte) (role member.Role, err e
 			m.Name = all[i].Name
 		}
 		role = all[i].Role
-		return c.node.Write(invitationsKey, slices.Delete(all, i, i+1)), cmp.Or(member.CheckName(m.Name), c.checkVacancy(m.Name, role))
+		// The log reports a write as done if an identical one came first, so two machines could both delete the invitation. Instead,
+		// each replaces it with an expired one of its own.
+		all[i] = member.Invitation{Digest: []byte(rand.Text())}
+		return c.node.Write(invitationsKey, all), cmp.Or(member.CheckName(m.Name), c.checkVacancy(m.Name, role))
 	})
 	return role, err
 }
