@@ -25,8 +25,33 @@ func (r *reader) DefinedName(id model.VMID) string {
 	return vm.Name
 }
 
-// MemberName returns a member's name.
+// ReplacedInfix stands between the former name of a replaced member and its number.
+const ReplacedInfix = "-old-"
+
+// ReplacedName returns what a member is called after another one has taken its name.
+func ReplacedName(name string, id model.NodeID) string {
+	return name + ReplacedInfix + strconv.Itoa(int(id))
+}
+
+// laterMemberHas reports whether a member that joined after the given one has a name.
+func (r *reader) laterMemberHas(name string, id model.NodeID) bool {
+	for other := range r.source.Members().All().All() {
+		if other <= id {
+			continue
+		}
+		if m, found := r.memberDocument(other); found && m.Name == name {
+			return true
+		}
+	}
+	return false
+}
+
+// MemberName returns a member's name. If two have the same one in the log, it belongs to the later member: a replaced host that
+// returns with an earlier release writes its old name there again.
 func (r *reader) MemberName(id model.NodeID) string {
+	if m, found := r.memberDocument(id); found && r.laterMemberHas(m.Name, id) {
+		return ReplacedName(m.Name, id)
+	}
 	if name := r.Member(id).Name; name != "" || id == model.NoNode {
 		return name
 	}

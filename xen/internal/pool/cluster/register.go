@@ -56,7 +56,7 @@ func (c *Cluster) nextOrder() model.Order {
 	var stored node.MemberDocument
 	now := node.MemberDocument{Member: n.Contacts()[n.Self()], Release: c.release, Protocol: cmp.Or(n.Settings().Protocol, model.NewestProtocol())}
 	described := n.Read(key, &stored)
-	if stored.Name == replacedName(now.Name, n.Self()) && c.checkName(now.Name) != nil {
+	if stored.Name == node.ReplacedName(now.Name, n.Self()) && c.checkName(now.Name) != nil {
 		now.Name = stored.Name // another machine took its name while it was away
 	}
 	if !described || stored != now {

@@ -13,15 +13,9 @@ import (
 // A reinstalled host is a new member, with a new key and number, and one of two hosts cannot leave before its successor has joined.
 // So the successor can have the old name only if the old member gives it up first.
 
-const replacedInfix = "-old-"
-
-func replacedName(name string, id model.NodeID) string {
-	return name + replacedInfix + strconv.Itoa(int(id))
-}
-
 // IsReplacedName reports whether other is what FreeName makes of name.
 func IsReplacedName(other, name string) bool {
-	number, found := strings.CutPrefix(other, name+replacedInfix)
+	number, found := strings.CutPrefix(other, name+node.ReplacedInfix)
 	_, err := strconv.ParseUint(number, 10, 8)
 	return found && err == nil
 }
@@ -40,7 +34,7 @@ func (c *Cluster) FreeName(ctx context.Context, name string) (renamed string, er
 		if _, reached := n.Reach(); reached.Has(id) {
 			return model.Order{}, RefusedError(fmt.Sprintf("the host %s is running, so no other machine can take its name", name))
 		}
-		renamed = replacedName(name, id)
+		renamed = node.ReplacedName(name, id)
 		stored.Name = renamed
 		return n.Write(key, stored), c.checkName(renamed)
 	})
