@@ -102,15 +102,33 @@ func TestNothingIsServedWithoutThePasswordFile(t *testing.T) {
 	require.ErrorContains(t, setup.Run(t.Context(), cfg), "setup-password")
 }
 
+func TestEveryRouteNeedsAPasswordAndIsDocumented(t *testing.T) {
+	t.Parallel()
+	manual, err := os.ReadFile("../../../../docs/security.md")
+	require.NoError(t, err)
+	site := installed.NewSite(t)
+	a, b := create(t, site), site.Install("b", member.Host)
+	arguments := object{"pool": "other", "name": "b", "role": "host"}
+	maps.Copy(arguments, login(a))
+	check := func(m *installed.Machine, address string, routes []string) {
+		require.NotEmpty(t, routes)
+		refusal := reply{http.StatusUnauthorized, `{"code":"unauthenticated","message":"The password is wrong."}` + "\n", m.Fingerprint()}
+		for _, route := range routes {
+			require.Equal(t, refusal, post(address+route, object{"arguments": arguments}, nil), route)
+			require.Contains(t, string(manual), "| `"+route+"` |")
+		}
+	}
+	page, sponsor := setup.Routes()
+	check(b, b.Console, page)
+	check(a, a.Sponsor, sponsor)
+	require.NoFileExists(t, b.Path("identity.json"))
+}
+
 func TestPageNeedsThePassword(t *testing.T) {
 	t.Parallel()
 	a := installed.NewSite(t).Install("a", member.Host)
 	guess := func(call string) reply {
 		return post(a.Console+"/holdfast.v1.Setup/"+call, object{"password": "", "arguments": object{"pool": "plant"}}, nil)
-	}
-	for _, call := range []string{"Describe", "Create", "Contact", "Plan", "Join"} {
-		want := reply{http.StatusUnauthorized, `{"code":"unauthenticated","message":"The password is wrong."}` + "\n", a.Fingerprint()}
-		require.Equal(t, want, guess(call), call)
 	}
 	require.Equal(t, http.StatusNotFound, post(a.Console+rpc.PoolStatusProcedure, nil, nil).status)
 	require.Zero(t, post(a.Sponsor, nil, nil).status, "that port is closed")
