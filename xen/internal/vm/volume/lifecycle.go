@@ -235,6 +235,9 @@ func (o *opener) admitChosen(r *role) error {
 
 // remove removes the copy, if the proof allows that and it is not that of generation gen or a later one. It returns what it did.
 func (o *opener) remove(r *role, gen model.Gen, proof model.Proof) (runner.CopyAction, error) {
+	if err := o.inheritImported(r); err != nil {
+		return 0, err
+	}
 	f, err := o.factsForRemoval(r, gen)
 	if err != nil {
 		return 0, err
