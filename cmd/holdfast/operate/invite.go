@@ -15,6 +15,7 @@ import (
 func inviteCommand(t Terminal) *cobra.Command {
 	a := asking{Terminal: t}
 	role, valid := "", time.Hour
+	var replace bool
 	cmd := &cobra.Command{
 		Use:   "invite host|witness|user [NAME]",
 		Short: "Print a join command for another machine, or a login command for a user, valid for one hour",
@@ -30,13 +31,16 @@ another machine. A user who exists already gets the new role, and stays logged i
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if replace && (args[0] != "host" || len(args) != 2) {
+				return errors.New("--replace needs the name of a lost host: holdfast invite host NAME --replace")
+			}
 			if args[0] == "user" {
 				return a.inviteUser(cmd.Context(), args[1:], role, valid)
 			}
 			if cmd.Flags().Changed("role") || cmd.Flags().Changed("for") {
 				return errors.New("--role and --for are only for users: holdfast invite user NAME --role ROLE")
 			}
-			request := &v1.InviteRequest{Role: args[0]}
+			request := &v1.InviteRequest{Role: args[0], Replace: replace}
 			if request.Role != "host" && request.Role != "witness" {
 				return fmt.Errorf("there is no role %q: holdfast %s", args[0], cmd.Use)
 			}
@@ -49,6 +53,7 @@ another machine. A user who exists already gets the new role, and stays logged i
 	a.flags(cmd)
 	cmd.Flags().StringVar(&role, "role", "", "the user's role: viewer, operator or admin")
 	cmd.Flags().DurationVar(&valid, "for", valid, "how long the user's token is valid, up to 168h")
+	cmd.Flags().BoolVar(&replace, "replace", false, "take the name of an unreachable host, which stays a member as NAME-old-NUMBER until it leaves")
 	return cmd
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/core/node"
 	"holdfast/xen/member"
 )
 
@@ -95,6 +96,9 @@ func (w *world) extend(name string, filled bool) error {
 // reinstall gives a machine a new system disk. The disks of guests are kept, or destroyed too.
 func (w *world) reinstall(m *machine, keep bool) error {
 	m.powerOff(unsynced["tear"])
+	if m.identity != nil {
+		m.formerID = m.identity.ID
+	}
 	m.former, m.identity, m.image, m.old = m.name(), nil, nil, false
 	for m.process != nil {
 		w.changed.Wait()
@@ -139,12 +143,37 @@ func (w *world) join(m *machine) error {
 			name += strconv.Itoa(m.installs)
 		}
 	}
-	invite := w.holdfastAnywhere(patience, "invite", role, name)
-	words := strings.Fields("- " + invite.lastLine())
+	token, err := w.invite(role, name)
+	if err != nil {
+		return err
+	}
+	return w.joinWith(m, token)
+}
+
+// rejoin is like join for a reinstalled host, which takes the name of the member that it was.
+func (w *world) rejoin(m *machine) error {
+	if m.identity != nil || m.off {
+		return errors.New("the machine is off, or has joined")
+	}
+	token, err := w.invite("host", m.former, "--replace")
+	if err != nil {
+		return err
+	}
+	m.former = node.ReplacedName(m.former, m.formerID)
+	return w.joinWith(m, token)
+}
+
+func (w *world) invite(args ...string) (*member.Token, error) {
+	answer := w.holdfastAnywhere(patience, append([]string{"invite"}, args...)...).lastLine()
+	words := strings.Fields("- " + answer)
 	token, err := member.ParseToken(words[len(words)-1])
 	if err != nil {
-		return errors.New(invite.lastLine())
+		return nil, errors.New(answer)
 	}
+	return token, nil
+}
+
+func (w *world) joinWith(m *machine, token *member.Token) error {
 	file, err := member.ReadConfig(m.configFile())
 	if err != nil {
 		return err
@@ -154,7 +183,7 @@ func (w *world) join(m *machine) error {
 	stack := m.net.NewStack()
 	defer stack.Close()
 	var identity *member.Identity
-	w.unlocked(func() { identity, err = member.JoinOver(ctx, stack, token, name, file.Network.Addresses()) })
+	w.unlocked(func() { identity, err = member.JoinOver(ctx, stack, token, token.Name, file.Network.Addresses()) })
 	if err != nil {
 		return err
 	}

@@ -119,6 +119,7 @@
 //	extend VM blank|filled            enlarge the VM's own volume
 //	reinstall HOST keep|wipe          replace the system disk, and keep the guests' disks or not
 //	join HOST, new-package            invite the machine and join; install a new version everywhere
+//	rejoin HOST                       join under the old name, with invite --replace
 //	qualify HOST HOST restart|ha|ft   make the requests of holdfast qualify in the background; interrupt kills that
 //
 // The daemons have their real timing, except that they replace a lost host or voter after 20 s, and wait 10 s at a cold start and

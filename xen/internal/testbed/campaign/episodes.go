@@ -266,6 +266,9 @@ func reinstall(a *author) {
 	if a.chance(0.3) {
 		a.run("any", "leave %s.former", host)
 	}
+	if a.chance(0.5) {
+		a.add("rejoin %s", host) // if that is refused, it joins under another name
+	}
 	a.add("join %s\nwait 3s", host)
 	if a.chance(0.3) {
 		a.run("any", "force-start VM --on %s --confirm VM", pick(a, host, pick(a, a.hosts...)))

@@ -43,6 +43,7 @@ type machine struct {
 	health     disk.Health
 	identity   *member.Identity // nil: it has not joined
 	former     string           // the member's name before it was reinstalled
+	formerID   model.NodeID     // and its number
 	installs   int
 	boots      int
 	process    *process // nil: no daemon runs, and none is still ending

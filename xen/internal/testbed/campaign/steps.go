@@ -91,6 +91,7 @@ var verbs = map[string]verb{
 	"extend":      {"VM blank|filled", false, func(w *world, a arguments) error { return w.extend(a.words[0], a.words[1] == "filled") }},
 	"reinstall":   {"HOST keep|wipe", true, func(w *world, a arguments) error { return w.reinstall(a.hosts[0], a.words[1] == "keep") }},
 	"join":        {"HOST", false, func(w *world, a arguments) error { return w.join(a.hosts[0]) }},
+	"rejoin":      {"HOST", false, func(w *world, a arguments) error { return w.rejoin(a.hosts[0]) }},
 	"new-package": onWorld("", func(w *world, _ arguments) { w.packages++ }),
 
 	"fill":      {"HOST FILE", false, func(w *world, a arguments) error { return w.fill(a.hosts[0], a.words[1]) }},
