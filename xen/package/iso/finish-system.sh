@@ -10,7 +10,11 @@ mkdir -p /medium/live /medium/packages /medium/boot/grub /medium/EFI/BOOT
 # Only the medium's initramfs has live-boot.
 sed -i 's/^update_initramfs=yes/update_initramfs=no/' /etc/initramfs-tools/update-initramfs.conf
 apt-get -q -y install --no-install-recommends live-boot
+# While it waits for a slow medium, live-boot would mount every file system, and replay the journals of disks that must be kept.
+restriction=/usr/lib/live/boot/9999-only-media.sh
+echo 'is_supported_fs() { case $1 in iso9660 | udf | vfat) modprobe -q "fs-$1" ;; *) false ;; esac; }' >$restriction
 mkinitramfs -o /medium/live/initrd.img "$kernel"
+rm $restriction
 apt-get -q -y purge live-boot live-boot-initramfs-tools
 sed -i 's/^update_initramfs=no/update_initramfs=yes/' /etc/initramfs-tools/update-initramfs.conf
 cp "/boot/vmlinuz-$kernel" /medium/live/vmlinuz
@@ -39,6 +43,10 @@ Suites: trixie-security
 Components: main non-free-firmware
 Signed-By: /usr/share/keyrings/debian-archive-keyring.gpg
 END
+
+# SSH over AF_VSOCK does not exist here, and the attempt to offer it prints an error at every boot.
+mkdir -p /etc/systemd/system-generators
+ln -s /dev/null /etc/systemd/system-generators/systemd-ssh-generator
 
 rm -f /etc/ssh/ssh_host_* /var/lib/dbus/machine-id /etc/dpkg/dpkg.cfg.d/99mmdebstrap
 echo holdfast >/etc/hostname

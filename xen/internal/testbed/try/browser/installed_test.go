@@ -46,6 +46,7 @@ func TestInstalledServers(t *testing.T) {
 		run  func(*testing.T)
 	}{
 		{"install", s.install},
+		{"first-boot", s.firstBoot},
 		{"create-pool", s.createPool},
 		{"join-host", func(t *testing.T) { s.b.join(t, s.a, false) }},
 		{"join-witness", func(t *testing.T) { s.w.join(t, s.a, false) }},
@@ -68,13 +69,11 @@ func (s site) install(t *testing.T) {
 		t.Parallel()
 		s.a.blank(t)
 		s.a.installUnattended(t, usbDrive(s.image), separateDisks)
-		s.a.firstBoot(t)
 	})
 	t.Run("uefi", func(t *testing.T) {
 		t.Parallel()
 		s.b.blank(t)
 		s.b.installUnattended(t, cdDrive(s.image), `disks.system = ["disk0", "disk1"]`)
-		s.b.firstBoot(t)
 	})
 	t.Run("typed", func(t *testing.T) {
 		t.Parallel()
@@ -96,8 +95,16 @@ func (s site) install(t *testing.T) {
 		s.w.expect(t, "Press Enter to reboot")
 		s.w.enter(t, "", "\n")
 		s.w.awaitOff(t)
-		s.w.firstBoot(t)
 	})
+}
+
+func (s site) firstBoot(t *testing.T) {
+	for _, each := range []*server{s.a, s.b, s.w} {
+		t.Run(each.name, func(t *testing.T) {
+			t.Parallel()
+			each.firstBoot(t)
+		})
+	}
 }
 
 // reinstall replaces the system of a, which is off. The first attempt loses power.

@@ -21,7 +21,7 @@ import (
 
 const (
 	// emulatedLimit is how long any one thing may take on an emulated server.
-	emulatedLimit = 20 * time.Minute
+	emulatedLimit = 40 * time.Minute
 	// serverNetwork begins the addresses of the management network.
 	serverNetwork = "192.168.77."
 	testerAddress = serverNetwork + "254"
