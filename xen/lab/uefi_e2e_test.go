@@ -93,7 +93,7 @@ func TestUEFIFindsLoaders(t *testing.T) {
 		l.ok("push", "a", filepath.Join(files, name), "/root/"+name)
 	}
 	const config = `name = "%[1]s"; boot = "%[1]s"; serial = "file:/root/%[1]s.log"
-type = "hvm"; bios = "ovmf"; memory = 256; vga = "stdvga"; vnc = 0; viridian = [ "defaults" ]
+type = "hvm"; bios = "ovmf"; memory = 256; vcpus = 2; vga = "stdvga"; vnc = 0; viridian = [ "defaults" ]
 disk = [ "backendtype=qdisk,vdev=xvda,target=/root/first.img", "backendtype=qdisk,vdev=xvdb,target=/root/second.img",
          "backendtype=qdisk,vdev=hdd,devtype=cdrom,target=/root/disc.iso" ]
 `

@@ -7,9 +7,19 @@ PATH=$PATH:/usr/sbin
 
 dpkg-deb --fsys-tarfile "$2" >"$1/firmware.tar"
 cd "$1"
-apt-get -q download grub-efi-amd64-signed
-dpkg-deb -x grub-efi-amd64-signed_*.deb grub
-grub=grub/usr/lib/grub/x86_64-efi-signed/grubx64.efi.signed
+apt-get -q download grub-common grub-efi-amd64-bin
+for package in grub-*.deb; do
+	dpkg-deb -x "$package" grub
+done
+
+# loader FILE COMMANDS ARGUMENT… writes a GRUB that runs some commands. The arguments are grub-mkimage's.
+loader() {
+	file=$1
+	mkdir -p "${file%/*}"
+	printf '%b\n' "$2" >grub.cfg
+	shift 2
+	grub/usr/bin/grub-mkimage -d grub/usr/lib/grub/x86_64-efi -O x86_64-efi -p / -c grub.cfg -o "$file" "$@"
+}
 
 # disk FOLDER MIB writes FOLDER.img, with a GPT and an EFI system partition that has the folder's files.
 disk() {
@@ -20,10 +30,11 @@ disk() {
 	mcopy -s -i "$1.img@@1M" "$1"/* ::
 }
 
-install -D $grub debian/EFI/debian/grubx64.efi
-cp "$3" debian/linux
-cp "$4" debian/initrd
-printf 'linux /linux %s\ninitrd /initrd\nboot\n' "$5" >debian/EFI/debian/grub.cfg
+# The system is inside GRUB's file, which the firmware reads at once. GRUB's own small reads would take minutes in the lab.
+cp "$3" linux
+cp "$4" initrd
+tar -c -f system.tar linux initrd
+loader debian/EFI/debian/grubx64.efi "linux (memdisk)/linux $5\ninitrd (memdisk)/initrd\nboot" -m system.tar memdisk tar linux boot
 disk debian 32
 
 echo "This is no program." >damaged
@@ -34,14 +45,8 @@ install -D damaged second/EFI/systemd/systemd-bootx64.efi
 disk first 4
 disk second 4
 
-# GRUB's image for discs looks for .disk/info. Its command date is a module, which the package of modules has.
-apt-get -q download grub-efi-amd64-bin
-dpkg-deb -x grub-efi-amd64-bin_*.deb grub
-install -D grub/usr/lib/grub/x86_64-efi/date.mod disc/date.mod
-install -D "${grub%/*}/gcdx64.efi.signed" floppy/EFI/BOOT/BOOTX64.EFI
-mkdir -p disc/.disk disc/boot/grub
-touch disc/.disk/info
-printf 'insmod /date.mod\ndate\necho the disc runs\nsleep 3600\n' >disc/boot/grub/grub.cfg
+loader floppy/EFI/BOOT/BOOTX64.EFI 'date\necho the disc runs\nsleep 3600' date echo sleep
+mkdir disc
 mformat -i disc/efi.img -C -T 10240 -h 16 -s 32 ::
 mcopy -s -i disc/efi.img floppy/EFI ::
 xorriso -as mkisofs -r -o disc.iso -e efi.img -no-emul-boot disc

@@ -45,6 +45,10 @@ edit "s,EmbeddedPkg/RealTimeClockRuntimeDxe/.*inf,PcAtChipsetPkg/$clock/$clock.i
 # Measure delays with the ACPI timer. The library for the APIC timer calls boot services, which is not allowed at run time or at a high
 # task priority: https://github.com/tianocore/edk2/issues/10374
 edit 's,^\[LibraryClasses.common.DXE_\(RUNTIME_\)\?DRIVER\],&\n  TimerLib|OvmfPkg/Library/AcpiTimerLib/DxeAcpiTimerLib.inf,' $platform.dsc
+# The ACPI timer is found by the host bridge's ID, which OvmfXen does not pass on.
+edit '/^  mHostBridgeDevId = PciRead16/a\
+  VOID *Hob = GetFirstGuidHob (&gUefiOvmfPkgPlatformInfoGuid);\
+  ((EFI_HOB_PLATFORM_INFO *)GET_GUID_HOB_DATA (Hob))->HostBridgeDevId = mHostBridgeDevId;' OvmfPkg/XenPlatformPei/Platform.c
 
 # An HVM guest has one PCI root bus. A search for 255 more asks the device model 8,000 times at every boot.
 edit 's/PrimaryBus <= PCI_MAX_BUS/PrimaryBus == 0/' OvmfPkg/Library/PciHostBridgeLibScan/ScanForRootBridges.c
