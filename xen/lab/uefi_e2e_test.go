@@ -50,7 +50,7 @@ func TestUEFIGuestFailsOver(t *testing.T) {
 	l := newTwinPoolWith(t, map[string]string{"a": settings, "b": settings, "w": patient}, "--guests", "hvm")
 	files := l.uefiFiles(firmware)
 	holdfast := func(host, command string) { l.ok("exec", host, "holdfast "+command+" --when-ready --within 15m") }
-	const create = "create db --firmware uefi --disk 32M --memory 256M --level ha"
+	const create = "create db --firmware uefi --disk 32M --memory 384M --level ha"
 
 	l.installFirmware("a", files)
 	require.Contains(t, l.ok("exec", "a", "! holdfast "+create+" --when-ready"), "b could not boot db: its UEFI firmware")

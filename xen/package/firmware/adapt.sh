@@ -53,11 +53,12 @@ edit '/^  mHostBridgeDevId = PciRead16/a\
 # An HVM guest has one PCI root bus. A search for 255 more asks the device model 8,000 times at every boot.
 edit 's/PrimaryBus <= PCI_MAX_BUS/PrimaryBus == 0/' OvmfPkg/Library/PciHostBridgeLibScan/ScanForRootBridges.c
 
-# Connect only the disks besides the consoles, look for no serial ports on PCI, and load no palette for true colour. Each saves
-# thousands of requests to the device model, and so shortens a failover.
+# Connect only the disks besides the consoles, look for no serial ports on PCI, load no palette for true colour, and do not read the
+# IDE controller's addresses again for every command. Each saves thousands of requests to the device model, and so shortens a failover.
 edit 's/EfiBootManagerConnectAll ();/VisitAllPciInstances (ConnectRecursivelyIfPciMassStorage);/' $manager/BdsPlatform.c
 edit 's/= IsPciSerialController (Controller);/= EFI_UNSUPPORTED;/' MdeModulePkg/Bus/Pci/PciSioSerialDxe/Serial.c
 edit '/^InitializeBochsGraphicsMode/,/^}/ { /SetDefaultPalette/d }' OvmfPkg/QemuVideoDxe/Driver.c
+edit 's/= GetIdeRegisterIoAddr (.*;/= EFI_SUCCESS;/' MdeModulePkg/Bus/Ata/AtaAtapiPassThru/AtaAtapiPassThru.c
 
 # Each timer tick polls the input devices through the device model. On a slow host that outlasts a tick of 10 ms, and the boot never
 # proceeds. So tick 100 ms after the polling has ended, and leave out USB, because the keyboard is a PS/2 one.
