@@ -73,11 +73,14 @@ func (v *VM) remove(d *domain) {
 	v.port.Unplug(d.nics)
 }
 
-// bypassHostCache keeps writes to emulated disks out of dom0's page cache, where they would be lost with the host although the guest
-// saw them complete. A guest for which that fails still runs, and keeps all that it has flushed.
+// bypassHostCache keeps writes to emulated disks on shared storage out of dom0's page cache, from which they could reach the disk after
+// the guest has moved. A guest for which that fails still runs, and keeps all that it has flushed.
+//
+// Mirrored disks keep that cache, because Linux refuses O_DIRECT on a guest's memory, which fails the disk's DMA. To the guest it is
+// the disk's write cache. QEMU flushes it whenever it stops, and Volume.PrepareLaunch invalidates it on the other host.
 func (v *VM) bypassHostCache(d *domain) {
 	bypasser := capability.OfDomain(d.Domain).CacheBypasser
-	if bypasser == nil || v.volume == nil && v.shared == nil || d.cacheBypassed {
+	if bypasser == nil || v.shared == nil || d.cacheBypassed {
 		return
 	}
 	d.cacheBypassed = true
