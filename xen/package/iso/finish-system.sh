@@ -44,9 +44,10 @@ Components: main non-free-firmware
 Signed-By: /usr/share/keyrings/debian-archive-keyring.gpg
 END
 
-# SSH over AF_VSOCK does not exist here, and the attempt to offer it prints an error at every boot.
+# These would print errors at every boot: there is no AF_VSOCK for SSH, and under a BIOS the EFI partition is only reserved.
 mkdir -p /etc/systemd/system-generators
 ln -s /dev/null /etc/systemd/system-generators/systemd-ssh-generator
+ln -s /dev/null /etc/systemd/system-generators/systemd-gpt-auto-generator
 
 rm -f /etc/ssh/ssh_host_* /var/lib/dbus/machine-id /etc/dpkg/dpkg.cfg.d/99mmdebstrap
 echo holdfast >/etc/hostname
