@@ -132,6 +132,7 @@ func (s site) upload(t *testing.T) {
 	command(t, "xorriso", "-as", "mkisofs", "-b", "boot", "-no-emul-boot", "-boot-load-size", "4", "-o", image, content)
 
 	b := s.a.logIn(t, "#/discs")
+	b.expectNetworkErrors("status of 503") // a chunk can outlast its time limit between emulated hosts, and is then sent again
 	b.see(`[data-action=upload]:enabled`)
 	b.do(chromedp.SetUploadFiles("#iso-file", []string{image}))
 	b.see(`[data-disc="counter.iso"][data-state=READY]`)
