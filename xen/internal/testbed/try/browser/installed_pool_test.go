@@ -108,6 +108,7 @@ const bootCounter = "\x31\xc0\x8e\xd8\x8e\xc0" + // ds = es = 0
 	"\xb8\x01\x02\xbb\x00\x90\xb9\x02\x00\xba\x80\x00\xcd\x13" + // read the sector to bx = 0x9000
 	"\xfe\x07" + // inc byte [bx]
 	"\xb8\x01\x03\xcd\x13" + // write it back
+	"\xba\xf7\x01\xb0\xe7\xee\xec\xa8\x80\x75\xfb" + // give the IDE disk the command FLUSH CACHE, and wait while it is busy
 	"\x8a\x3f\xc0\xe7\x04" + // bh = [bx] << 4, a background colour
 	"\xb8\x00\x06\x31\xc9\xba\x4f\x00\xcd\x10" + // clear the first line with it
 	"\xfb\xf4\xeb\xfd" // halt for ever
@@ -150,7 +151,7 @@ func (s site) createVM(t *testing.T) {
 	b.screenshot("installed-vm")
 }
 
-// ofEmulation matches the doctor's warnings about the speed of links and disks.
+// ofEmulation matches the doctor's warnings about the latency of links.
 var ofEmulation = regexp.MustCompile(`round trip`)
 
 func (s site) doctor(t *testing.T) {
@@ -162,6 +163,10 @@ func (s site) doctor(t *testing.T) {
 	b := s.w.logIn(t, "#/settings")
 	b.click(`[data-action=settings-webhook]`)
 	b.completeDialog(map[string]string{"webhook.url": "http://" + listener.Addr().String()})
+	b.click(`[data-action=test-notifications]`)
+	b.click(dialog("ready") + ` [data-action=confirm]`)
+	b.reach(dialog("done"))
+	b.click(`[data-action=close]`)
 	b.visit("#/settings/doctor")
 	b.see("li[data-check]")
 	b.screenshot("installed-doctor")
