@@ -77,7 +77,7 @@ func (v *VM) remove(d *domain) {
 // the guest has moved. A guest for which that fails still runs, and keeps all that it has flushed.
 //
 // Mirrored disks keep that cache, because Linux refuses O_DIRECT on a guest's memory, which fails the disk's DMA. To the guest it is
-// the disk's write cache. QEMU flushes it whenever it stops, and Volume.PrepareLaunch invalidates it on the other host.
+// the disk's write cache. QEMU flushes it for each checkpoint, and Volume.PrepareLaunch invalidates it on the other host.
 func (v *VM) bypassHostCache(d *domain) {
 	bypasser := capability.OfDomain(d.Domain).CacheBypasser
 	if bypasser == nil || v.shared == nil || d.cacheBypassed {
