@@ -17,7 +17,7 @@ func Need(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("network namespaces want root")
 	}
-	if exec.Command("sh", "-c", "ip netns add hf-try && ip -n hf-try link add x type vxlan id 1 remote 10.0.0.2 dstport 4789; code=$?; ip netns del hf-try; exit $code").Run() != nil {
+	if exec.Command("sh", "-c", "n=hf-try$$; ip netns add $n && ip -n $n link add x type vxlan id 1 remote 10.0.0.2 dstport 4789; code=$?; ip netns del $n; exit $code").Run() != nil {
 		t.Skip("this machine has no network namespaces, or no tunnels")
 	}
 }

@@ -130,7 +130,7 @@ func (m *Machine) PowerOn() {
 		assert.NoError(m.site.t, setup.Run(ctx, setup.Config{
 			System: system{m}, Log: m.log(), Name: m.Name, Role: m.role,
 			ConfigFile: m.Path("holdfast.toml"), State: m.Path(""), Run: m.Path(""), PagePort: m.site.pagePort, JoinPort: m.site.joinPort,
-			Ranges: []netip.Prefix{netip.MustParsePrefix("127.254.208.0/20")}, ProbeTime: time.Second, Interval: interval,
+			Ranges: []netip.Prefix{netip.MustParsePrefix("127.254.208.0/20")}, ProbeTime: 3 * time.Second, Interval: interval,
 		}))
 	})
 	m.AwaitScreen("https://" + m.Console)
