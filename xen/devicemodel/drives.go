@@ -49,6 +49,15 @@ func (m *Model) BypassHostCache() error {
 	return failed(m.domain, "reopen "+strings.Join(cached, ", ")+" with O_DIRECT", errors.New(strings.TrimSpace(output.String())))
 }
 
+// BypassHostCache is like the method, for a domain whose device model may be open for checkpoints.
+func BypassHostCache(d hypercall.Domain) error {
+	m, err := open(d, toolSocket)
+	if err != nil {
+		return err
+	}
+	return errors.Join(m.BypassHostCache(), m.Close())
+}
+
 func (m *Model) cachedDrives() (names []string, err error) {
 	var drives []drive
 	err = m.do("list its drives", "query-block", nil, &drives)

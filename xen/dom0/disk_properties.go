@@ -56,9 +56,5 @@ func (d *domain) BypassHostCache() error {
 	if err != nil || !info.Emulated {
 		return err
 	}
-	m, err := devicemodel.Open(d.number)
-	if err != nil {
-		return err
-	}
-	return errors.Join(m.BypassHostCache(), m.Close())
+	return devicemodel.BypassHostCache(d.number)
 }

@@ -22,7 +22,7 @@ type DiskReporter interface {
 
 // CacheBypasser is a Domain whose emulated disks may be cached by the host.
 type CacheBypasser interface {
-	// BypassHostCache makes each write of the guest reach its block device before it completes. It may be repeated, but not while a Source or Twin of
-	// the domain is open.
+	// BypassHostCache makes each write of the guest reach its block device before it completes. It writes back what is cached,
+	// and may be repeated.
 	BypassHostCache() error
 }

@@ -91,6 +91,16 @@ func (v *VM) bypassHostCache(d *domain) {
 	}
 }
 
+// writeBackIfShutDown saves what a guest has left in that cache when it powered off or rebooted, because its disks are detached before
+// its device model ends. Boot loaders and old systems never flush. QEMU does when it reopens a disk, and no DMA follows any more.
+func writeBackIfShutDown(d hypervisor.Domain, state hypervisor.Ending) error {
+	bypasser := capability.OfDomain(d).CacheBypasser
+	if bypasser == nil || state != hypervisor.PoweredOff && state != hypervisor.Rebooted {
+		return nil
+	}
+	return bypasser.BypassHostCache()
+}
+
 // hasEnded reports whether a domain's guest has powered off, rebooted or crashed.
 func hasEnded(d hypervisor.Domain) (bool, error) {
 	state, err := d.State()
