@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -13,6 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"holdfast/xen/lab"
+	"holdfast/xen/lab/agent"
+	"holdfast/xen/lab/image"
 )
 
 // twinLab is a lab for the tests of what a twin must have of its guest.
@@ -151,4 +154,43 @@ func TestTwinOfHVMGuestShutsDown(t *testing.T) {
 	l.create(g.Name, g.Config()+"vga = \"stdvga\"\nnographic = 0\nvnc = 0\n")
 	l.failOver(g.Name, func() {})
 	l.shutsDown(g.Name)
+}
+
+// TestTwinOfUEFIGuest needs mtools, and HOLDFAST_OVMF: the file OVMF.fd of Debian 11's package ovmf. That of Debian 12 does not run on Xen.
+func TestTwinOfUEFIGuest(t *testing.T) {
+	needLab(t)
+	firmware := os.Getenv("HOLDFAST_OVMF")
+	if firmware == "" {
+		t.Skip("set HOLDFAST_OVMF to the file OVMF.fd of Debian 11's package ovmf")
+	}
+	l := newTwinPool(t, "--guests", "hvm")
+	disk := l.efiDisk()
+	for _, host := range []string{"a", "b"} {
+		l.ok("push", host, firmware, "/root/OVMF.fd")
+		l.ok("push", host, disk, "/root/efi.img")
+	}
+	g := lab.Guest{Name: "uefi", Kind: lab.HVM, Memory: 384}
+	l.create(g.Name, strings.Replace(g.Config(), "file=/dev/lab/hvm", "file=/root/efi.img", 1)+"bios = \"ovmf\"\nbios_path_override = \"/root/OVMF.fd\"\n")
+	l.failOver(g.Name, func() {})
+	l.shutsDown(g.Name)
+}
+
+// efiDisk returns a FAT file system from which the firmware's shell starts the lab's guest. Nothing else can boot from it.
+func (l twinLab) efiDisk() string {
+	const options = "initrd=guest.img holdfast.role=guest holdfast.ip=mac nopv pci=noearly loglevel=4 panic=1 console=ttyS0 " + agent.LeanKernel
+	built := regexp.MustCompile(`(?m)^image \w+ in (.+)$`).FindStringSubmatch(l.ok("build", "--witness", "--guests", "hvm"))
+	require.NotNil(l, built)
+	files, folder := image.Image{Dir: built[1]}, l.TempDir()
+	disk, script := filepath.Join(folder, "efi.img"), filepath.Join(folder, "startup.nsh")
+	require.NoError(l, os.WriteFile(script, []byte("fs0:\r\nlinux.efi "+options+"\r\n"), 0o644))
+	for _, command := range [][]string{
+		{"mformat", "-i", disk, "-C", "-T", "40960", "-h", "16", "-s", "32", "::"},
+		{"mcopy", "-i", disk, files.Packed(), "::linux.efi"},
+		{"mcopy", "-i", disk, files.Guest(), "::guest.img"},
+		{"mcopy", "-i", disk, script, "::"},
+	} {
+		out, err := exec.Command(command[0], command[1:]...).CombinedOutput()
+		require.NoError(l, err, "%s", out)
+	}
+	return disk
 }
