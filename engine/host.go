@@ -19,7 +19,8 @@ func (h host) Session() uint64     { return h.nextSession() }
 
 func (h host) Peer(id model.NodeID) vm.Peer {
 	p := &h.peers[id]
-	return vm.Peer{Life: p.incarnation, Silent: p.suspected, Since: p.since, NIC: p.nic, Protocol: p.protocol}
+	nic := p.nic && !h.avoidRoutes.Has(id)
+	return vm.Peer{Life: p.incarnation, Silent: p.suspected, Since: p.since, NIC: nic, Protocol: p.protocol}
 }
 
 func (h host) Vouched(id model.NodeID) bool    { return h.vouched(id) }

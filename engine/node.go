@@ -46,7 +46,8 @@ type Node struct {
 	graceUntil  model.Time // until then links get the benefit of the doubt
 	gossip      int
 	nic         bool
-	inventoried bool // what an earlier life left behind is known
+	avoidRoutes model.NodeSet // see model.EventAvoidRoute
+	inventoried bool          // what an earlier life left behind is known
 	// inMaintenance and evacuated are what was said about this host's maintenance.
 	inMaintenance, evacuated bool
 	leaving                  bool   // this machine is about to be switched off
@@ -223,6 +224,9 @@ func (n *Node) handle(ev *model.Event) {
 		if n.nic = ev.Flags.Has(model.FlagOn); !n.nic {
 			n.fault(pool.Part{Component: model.ComponentNIC, Node: n.cfg.ID})
 		}
+		n.touchAll()
+	case model.EventAvoidRoute:
+		n.avoidRoutes = ev.Hosts
 		n.touchAll()
 	case model.EventLeaving:
 		n.leave(ev.Flags.Has(model.FlagOn))

@@ -155,6 +155,9 @@ const (
 	// EventToolstack: with FlagError this host could neither boot nor resume a guest at present, so no planned move brings one here.
 	// The newest one counts.
 	EventToolstack
+	// EventAvoidRoute: the guest networks of Hosts are not known to work, whatever their heartbeats say, so no traffic is redirected
+	// through them. The newest one counts.
+	EventAvoidRoute
 )
 
 var eventNames = [...]string{
@@ -169,7 +172,7 @@ var eventNames = [...]string{
 	EventHeartbeatInterval: "heartbeat-interval", EventLatencyTarget: "latency-target", EventDirty: "dirty",
 	EventPlacement: "placement", EventRecorded: "recorded", EventKept: "kept", EventUnbootable: "unbootable", EventCost: "cost",
 	EventMovable: "movable", EventOutputLease: "output-lease", EventTrimIntent: "trim-intent", EventCopyFailed: "copy-failed",
-	EventToolstack: "toolstack",
+	EventToolstack: "toolstack", EventAvoidRoute: "avoid-route",
 }
 
 func (k EventKind) String() string { return name(eventNames[:], int(k)) }

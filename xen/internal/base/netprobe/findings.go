@@ -44,6 +44,19 @@ func (p *Prober) partnersWith(n *network, v Verdict) (partners model.NodeSet) {
 	return partners
 }
 
+// Troubled reports whether probes do not pass as they should on some network.
+func (p *Prober) Troubled() bool {
+	return slices.ContainsFunc(p.networks, func(n *network) bool { return n.trouble })
+}
+
+// BetterPartners returns those that reach a network from which this host is cut off. Others may be behind the same failed switch.
+func (p *Prober) BetterPartners() (partners model.NodeSet) {
+	for _, n := range p.networks {
+		partners |= p.partnersWith(n, CutOff)
+	}
+	return partners
+}
+
 // Bypass reports whether the engine should treat this host's guest network as down.
 //
 // The engine then redirects all guests of the host, and none to it. So a single VLAN counts only if a guest here needs it, and

@@ -73,7 +73,8 @@ type network struct {
 
 	trouble        bool // see NetworkView.Trouble
 	broadcastUntil uint64
-	awaitsAnswer   bool // see BeginSpotCheck
+
+	spotAsked, spotAnswered bool // see BeginSpotCheck
 }
 
 func (n *network) eachPath(yield func(model.NodeID, *path) bool) {
@@ -192,7 +193,7 @@ func (p *Prober) accept(n *network, frame []byte) {
 	if from, answer, valid := decodeARP(frame); valid {
 		if answer && addressedTo(frame, n.sources) {
 			n.inquiry.answer(from.referee())
-			n.awaitsAnswer = false
+			n.spotAnswered = true
 		}
 		n.learn(from)
 		return
@@ -264,5 +265,6 @@ func (p *Prober) send(n *network) {
 func (p *Prober) Pinged(id model.NodeID) {
 	for _, n := range p.networks {
 		n.inquiry.answer(Referee{Member: id, Management: true})
+		n.spotAnswered = n.spotAnswered || n.SharesManagement
 	}
 }

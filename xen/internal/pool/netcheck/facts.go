@@ -29,6 +29,7 @@ type facts struct {
 
 	linksUp     [model.MaxNode + 1]uint8
 	carrierLost bool
+	doubted     model.NodeSet // see guestnet.Probes
 }
 
 // Refresh implements guestnet.Probes.
@@ -44,7 +45,7 @@ func (c *Checker) Refresh() {
 			f.Heard, f.linksUp[o.ID] = f.Heard.With(o.ID), o.Up
 		}
 	}
-	f.carrierLost, f.NoCarrier = c.cfg.Uplink.CarrierLost()
+	f.carrierLost, f.NoCarrier, f.doubted = c.cfg.Uplink.CarrierLost()
 	c.facts.Store(&f)
 }
 

@@ -13,7 +13,6 @@ import (
 	"net/netip"
 	"slices"
 	"sync/atomic"
-	"time"
 
 	"holdfast/engine/model"
 	"holdfast/xen/hypervisor"
@@ -45,13 +44,14 @@ type Checker struct {
 	sensor *health.Sensor
 	facts  atomic.Pointer[facts]
 
-	sharedUntil time.Time // it belongs to the caller of SharedOutage
+	outage   outage      // it belongs to the caller of WithCarrier and WithoutCarrier
+	troubled atomic.Bool // as of the last round
 
 	mu         iolock.Mutex
 	wire       netprobe.Wire
 	prober     *netprobe.Prober
-	probing    bool // the first round is over, so the prober knows its networks
-	bypass     bool // as the Uplink was told
+	probing    bool          // the first round is over, so the prober knows its networks
+	bypass     model.NodeSet // as the Uplink was told
 	guests     []netprobe.Guest
 	management netip.Addr
 }
@@ -90,6 +90,7 @@ func (c *Checker) round() {
 	}
 	c.guests, c.management, c.probing = f.guests, f.management, true
 	plan := c.prober.Round(f.Pool)
+	c.troubled.Store(c.prober.Troubled())
 	for id := range plan.Compare.All() {
 		view, delivered := c.prober.View(id)
 		go c.compare(id, view, delivered)
@@ -109,7 +110,11 @@ func (c *Checker) publish() {
 		}
 	}
 	c.sensor.Report(faults...)
-	if bypass := c.prober.Bypass(); bypass != c.bypass {
+	var bypass model.NodeSet
+	if c.prober.Bypass() {
+		bypass = c.bypass | c.prober.BetterPartners() // a route stays until the whole fault is over
+	}
+	if bypass != c.bypass {
 		c.bypass = bypass
 		c.cfg.Node.Post(func() { c.cfg.Uplink.SetCutOff(bypass) })
 	}

@@ -22,7 +22,7 @@ purpose "The guests' network fails, and the daemons have to find out where."
 host a
 host b
 witness w
-vm db level ha service log on a
+vm db level ha service log on a second b
 clients db count 2 rate 20/s keys 8
 
 %s
@@ -37,7 +37,7 @@ expect converged within 10s
 // lanFaultAt is when the faults of these tests begin.
 const lanFaultAt = 4 * time.Second
 
-// runOnLAN runs that script with more lines, and returns when the guest was redirected and when it came back.
+// runOnLAN runs that script with more lines, and returns when db was redirected and when it came back.
 func runOnLAN(t *testing.T, faults, expectations string, schedule func(p *pool, a, b *machine.Machine)) (routes []time.Duration) {
 	s, err := script.Parse("silent-lan.hfs", fmt.Sprintf(silentLANScript, faults, expectations))
 	require.NoError(t, err)
@@ -53,7 +53,7 @@ func runOnLAN(t *testing.T, faults, expectations string, schedule func(p *pool, 
 		require.NoError(t, err)
 		require.Equal(t, reports.Pass, result.Outcome, "%v", result.Failures)
 		for _, n := range p.observer.allNotices() {
-			if slices.Contains([]model.NoticeKind{model.NoticeRedirected, model.NoticeDirect}, n.Kind) {
+			if n.VM == 1 && slices.Contains([]model.NoticeKind{model.NoticeRedirected, model.NoticeDirect}, n.Kind) {
 				routes = append(routes, n.At.Sub(began))
 			}
 		}
@@ -102,6 +102,57 @@ func TestSilentLANCausesNoFalseAction(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) { require.Empty(t, runOnLAN(t, "", "", schedule)) })
+	}
+}
+
+// restartPort has a switch port forward nothing from lanFaultAt until forwardsAt. It has no carrier between each two of the other times.
+func (p *pool) restartPort(m *machine.Machine, forwardsAt time.Duration, carrier ...time.Duration) {
+	p.during(lanFaultAt, forwardsAt, m.CutLAN)
+	for times := range slices.Chunk(carrier, 2) {
+		p.during(times[0], times[1], func(down bool) { m.SetNIC(!down) })
+	}
+}
+
+func TestSwitchRestartRedirectsNothing(t *testing.T) {
+	const s = time.Second
+	for name, c := range map[string]struct {
+		a, b  []time.Duration // see restartPort
+		quiet bool
+	}{
+		"the primary notices first":   {a: []time.Duration{4 * s, 17 * s}, b: []time.Duration{10 * s, 12 * s}},
+		"the secondary notices first": {a: []time.Duration{10 * s, 17 * s}, b: []time.Duration{4 * s, 12 * s}},
+		"a carrier is lost twice":     {a: []time.Duration{4 * s, 10 * s, 15 * s, 17 * s}, b: []time.Duration{4 * s, 10 * s}},
+		"no referee":                  {a: []time.Duration{4 * s, 17 * s}, b: []time.Duration{5*s + s/2, 12 * s}, quiet: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			require.Empty(t, runOnLAN(t, "", "", func(p *pool, a, b *machine.Machine) {
+				p.lan.SetRouter(!c.quiet)
+				p.restartPort(a, 20*s, c.a...)
+				p.restartPort(b, 14*s, c.b...)
+			}))
+		})
+	}
+}
+
+func TestSwitchRestartWithPartnerOnAnotherSwitch(t *testing.T) {
+	const s, third = time.Second, "host c\nvm web level ha service log on a second c\nat 1s nic-up c" // events count from the first fault line
+	for name, carriers := range map[string][2][]time.Duration{"silent": {}, "no carrier": {{4 * s, 17 * s}, {7 * s, 12 * s}}} {
+		t.Run(name, func(t *testing.T) {
+			require.Empty(t, runOnLAN(t, third, "expect event redirected(web)", func(p *pool, a, b *machine.Machine) {
+				p.restartPort(a, 20*s, carriers[0]...)
+				p.restartPort(b, 14*s, carriers[1]...)
+			}))
+		})
+	}
+}
+
+func TestLostCarrierIsBypassed(t *testing.T) {
+	for within, router := range map[time.Duration]bool{200 * time.Millisecond: true, 12 * time.Second: false} {
+		routes := runOnLAN(t, "at 4s nic-down a for 16s", "", func(p *pool, _, _ *machine.Machine) {
+			p.after(lanFaultAt-time.Second, func() { p.lan.SetRouter(router) }) // the hosts still know it
+		})
+		require.Len(t, routes, 2)
+		require.Less(t, routes[0]-lanFaultAt, within)
 	}
 }
 

@@ -15,9 +15,11 @@ import (
 type Probes interface {
 	// Refresh is called in the loop after each check.
 	Refresh()
-	// SharedOutage reports whether the other hosts have lost their carrier together with this one. Each check that finds no carrier
-	// calls it, until it returns false. begins marks the first of those calls. Once Refresh has been called, it may block.
-	SharedOutage(begins bool) bool
+	// WithoutCarrier is called by each check that finds no carrier. It returns the partners that may share the outage, through which
+	// nothing is to be redirected, and whether the loss counts as this host's fault. Once Refresh has been called, it may block.
+	WithoutCarrier() (doubted model.NodeSet, alone bool)
+	// WithCarrier is called by each other check.
+	WithCarrier() (doubted model.NodeSet)
 }
 
 // Uplink tells the engine when this host loses or regains its connection to its guests' networks.
@@ -31,8 +33,10 @@ type Uplink struct {
 
 	// These belong to the loop.
 	carrier carrier
-	cutOff  bool
-	down    bool // as the engine knows it
+	doubted model.NodeSet // see Probes
+	bypass  model.NodeSet // see SetCutOff
+	avoided model.NodeSet // as the engine knows them
+	down    bool          // as the engine knows it
 
 	// These belong to the caller of Check.
 	checked   carrier
@@ -57,16 +61,15 @@ func (u *Uplink) Check(guests []hypervisor.Definition) (report func()) {
 			u.Node.Log().Error("cannot check the guests' networks", "error", err)
 		}
 	}
-	found := carrierPresent
 	if up {
 		u.Sensor.Report()
 	} else {
 		u.Sensor.Report(health.Fault{Cause: "an uplink has no carrier, or is missing"})
-		found = u.classifyLoss()
 	}
+	found, doubted := u.classify(up)
 	u.checked = found
 	return func() {
-		u.carrier = found
+		u.carrier, u.doubted = found, doubted
 		u.tellEngine()
 		if u.Probes != nil {
 			u.Probes.Refresh()
@@ -74,11 +77,20 @@ func (u *Uplink) Check(guests []hypervisor.Definition) (report func()) {
 	}
 }
 
-func (u *Uplink) classifyLoss() carrier {
-	if u.Probes != nil && u.checked != carrierLostAlone && u.Probes.SharedOutage(u.checked == carrierPresent) {
-		return carrierLostTogether
+func (u *Uplink) classify(up bool) (found carrier, doubted model.NodeSet) {
+	switch {
+	case u.Probes == nil && up:
+		return carrierPresent, 0
+	case u.Probes == nil:
+		return carrierLostAlone, 0
+	case up:
+		return carrierPresent, u.Probes.WithCarrier()
 	}
-	return carrierLostAlone
+	doubted, alone := u.Probes.WithoutCarrier()
+	if alone || u.checked == carrierLostAlone {
+		return carrierLostAlone, doubted
+	}
+	return carrierLostTogether, doubted
 }
 
 // HasCarrier looks at the networks of the last check again. It is not for the loop.
@@ -91,19 +103,41 @@ func (u *Uplink) HasCarrier() bool {
 	return up
 }
 
-// CarrierLost reports whether the last check found no carrier, and whether that counts as this host's fault. It is for the loop.
-func (u *Uplink) CarrierLost() (lost, alone bool) {
-	return u.carrier != carrierPresent, u.carrier == carrierLostAlone
+// CarrierLost reports whether the last check found no carrier, and what the Probes made of that. It is for the loop.
+func (u *Uplink) CarrierLost() (lost, alone bool, doubted model.NodeSet) {
+	return u.carrier != carrierPresent, u.carrier == carrierLostAlone, u.doubted
 }
 
-// SetCutOff takes the verdict of the probes. It is for the loop.
-func (u *Uplink) SetCutOff(cutOff bool) {
-	u.cutOff = cutOff
+// SetCutOff takes the verdict of the probes: the partners through which to bypass this host's networks, if any. It is for the loop.
+func (u *Uplink) SetCutOff(bypass model.NodeSet) {
+	u.bypass = bypass
 	u.tellEngine()
 }
 
+// tellEngine orders its events so that no traffic takes a wrong route between two of them.
 func (u *Uplink) tellEngine() {
-	down := u.cutOff || u.carrier == carrierLostAlone
+	switch {
+	case u.carrier == carrierLostAlone:
+		u.avoid(u.doubted)
+		u.setDown(true)
+	case u.bypass != 0:
+		avoided := u.Node.Members().Hosts.Without(u.Node.Self()) &^ u.bypass
+		u.avoid(avoided | u.avoided&u.doubted) // a doubt ends no route that the probes have chosen
+		u.setDown(true)
+	default:
+		u.setDown(false)
+		u.avoid(0)
+	}
+}
+
+func (u *Uplink) avoid(hosts model.NodeSet) {
+	if hosts != u.avoided {
+		u.avoided = hosts
+		u.Node.Step(&model.Event{Kind: model.EventAvoidRoute, Hosts: hosts})
+	}
+}
+
+func (u *Uplink) setDown(down bool) {
 	if down == u.down {
 		return
 	}
