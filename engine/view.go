@@ -82,6 +82,12 @@ func (n *Node) Pairing(id model.VMID) (blocked, unable bool) {
 	return false, false
 }
 
+// PartnerUnbootable reports whether a VM's other home has said that it fails to boot the VM, or that its toolstack has failed.
+func (n *Node) PartnerUnbootable(id model.VMID) bool {
+	t := n.vm(id)
+	return t != nil && t.PartnerUnbootable()
+}
+
 // Runs reports whether this host has the instance that runs the VM.
 func (n *Node) Runs(vm model.VMID) bool {
 	t := n.vm(vm)

@@ -47,6 +47,9 @@ func (b *bootFailures) follow(next *pool.Config, self model.NodeID) {
 // Unbootable reports whether this host has repeatedly failed to boot the VM, and has not run it since.
 func (v *VM) Unbootable() bool { return v.instance.failures.unbootable }
 
+// PartnerUnbootable reports whether the other home has said that it fails to boot the VM, or that its toolstack has failed.
+func (v *VM) PartnerUnbootable() bool { return v.partner.unbootable() }
+
 // ClearFailures takes an operator's word that this host is repaired.
 func (v *VM) ClearFailures() { v.instance.failures.clear() }
 

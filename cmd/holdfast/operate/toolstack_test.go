@@ -68,3 +68,16 @@ func TestGuestOutlivesXenstored(t *testing.T) {
 		g.writes(g.A, "B", 1)
 	})
 }
+
+func TestStuckGuestIsKeptIfTheOtherToolstackHasFailed(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		g := createdGuest(t, "ft")
+		guest := g.A.Host.Guest("db")
+		hangToolstack(g.B)
+		guest.HangDeviceModel(true)
+		time.Sleep(time.Minute)
+		guest.HangDeviceModel(false)
+		require.Same(t, guest, g.A.Host.Guest("db"))
+		g.writes(g.A, "B", 1)
+	})
+}

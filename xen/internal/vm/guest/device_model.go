@@ -133,7 +133,7 @@ func (v *VM) canResumeElsewhere() bool {
 		return false
 	}
 	blocked, unable := n.Pairing(v.ID())
-	return !blocked && !unable && n.Decides() && !n.Overdue(c.Secondary)
+	return !blocked && !unable && !n.Engine().PartnerUnbootable(v.ID()) && n.Decides() && !n.Overdue(c.Secondary)
 }
 
 // deviceModelExited replaces the twin, which could not resume.
