@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -37,6 +38,14 @@ const (
 // nothing on any socket, and afterwards it executes the commands that nobody waits for any more.
 const patience = 10 * time.Second
 
+// multiplier is the machine's timeout multiplier, or 0.
+var multiplier atomic.Int64
+
+// BePatient multiplies the time for one command, on all connections that this process opens from now on.
+func BePatient(times int) { multiplier.Store(int64(times)) }
+
+func commandTimeout() time.Duration { return patience * time.Duration(max(multiplier.Load(), 1)) }
+
 // Model is the device model of one domain. It is not safe for concurrent use.
 type Model struct {
 	domain hypercall.Domain
@@ -54,7 +63,9 @@ type Model struct {
 // Open connects with a domain's device model.
 func Open(d hypercall.Domain) (*Model, error) { return open(d, keptSocket) }
 
-func open(d hypercall.Domain, socket string) (*Model, error) { return openWithin(d, socket, patience) }
+func open(d hypercall.Domain, socket string) (*Model, error) {
+	return openWithin(d, socket, commandTimeout())
+}
 
 func openWithin(d hypercall.Domain, socket string, timeout time.Duration) (*Model, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
@@ -204,7 +215,7 @@ const longestReconnect = 16 * time.Second
 // GoOn lets the devices of a domain go on, whoever stopped them. If that was a daemon that has ended, QEMU may still be waiting for that
 // daemon's disks, and answers only when it has reconnected to them.
 func GoOn(d hypercall.Domain) error {
-	m, err := openWithin(d, toolSocket, longestReconnect+patience)
+	m, err := openWithin(d, toolSocket, longestReconnect+commandTimeout())
 	if err != nil {
 		return err
 	}

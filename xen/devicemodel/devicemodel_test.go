@@ -203,3 +203,12 @@ func TestAwait(t *testing.T) {
 	require.ErrorIs(t, await(ctx, domain, filepath.Join(t.TempDir(), "none-%d")), context.DeadlineExceeded)
 	require.ErrorIs(t, await(t.Context(), domain, (&fake{status: "running"}).serve(t)), errState)
 }
+
+func TestPatienceMultipliesTheTimeForACommand(t *testing.T) {
+	BePatient(5)
+	defer BePatient(1)
+	m, err := open(domain, new(fake).serve(t))
+	require.NoError(t, err)
+	defer m.Close()
+	require.Equal(t, 50*time.Second, m.timeout)
+}

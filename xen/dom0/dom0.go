@@ -17,6 +17,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/detour"
+	"holdfast/xen/devicemodel"
 	"holdfast/xen/hypercall"
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/gueststate/transparent"
@@ -41,6 +42,7 @@ type Dom0 struct {
 	records  bootRecords
 	backends *transparent.Follower
 	xlWorked time.Time // see CheckToolstack
+	patience int       // see BePatient
 }
 
 // Open finds Xen. folder is where configurations are put for the toolstack.
@@ -69,6 +71,12 @@ func Open(folder string) (*Dom0, error) {
 	}
 	h.links = watchLinks(folder)
 	return h, nil
+}
+
+// BePatient multiplies the time that QEMU has for a command, and that xenstored has in a checkpoint. It must follow Open at once.
+func (h *Dom0) BePatient(times int) {
+	h.patience = times
+	devicemodel.BePatient(times)
 }
 
 // Close lets go of everything.

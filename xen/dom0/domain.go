@@ -12,6 +12,7 @@ import (
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/plug"
 	"holdfast/xen/twin"
+	"holdfast/xen/xenstore"
 )
 
 // domain is one of this host's.
@@ -133,8 +134,12 @@ const emulatedCard = "-emu"
 // the checkpoint has failed.
 const checkpointStoreTimeout = 10 * time.Second
 
+func (h *Dom0) checkpointStore() *xenstore.Store {
+	return h.store.WithTimeout(checkpointStoreTimeout * time.Duration(max(h.patience, 1)))
+}
+
 func (d *domain) Source() (hypervisor.Source, error) {
-	return capture.Open(d.host.store.WithTimeout(checkpointStoreTimeout), d.number)
+	return capture.Open(d.host.checkpointStore(), d.number)
 }
 
 func (d *domain) Twin() (hypervisor.Twin, error) { return twin.Open(d.number) }
