@@ -109,8 +109,9 @@ func TestEmulatedDiskWithACacheIsAToDo(t *testing.T) {
 		p.A.Host.SetDiskRedirector(e)
 		p.A.ProtectDisk("db", "ha", 1<<20)
 		guest := p.A.Host.Guest("db")
-		p.W.AwaitToDo("HOST_CACHE", "db", "a")
+		require.Contains(t, p.W.AwaitToDo("HOST_CACHE", "db", "a").Text, "without a stub domain, dm_restrict or device_model_user")
 		time.Sleep(time.Minute)
+		require.Contains(t, p.W.Status().Vms[0].Risk, "page cache")
 		require.False(t, p.W.Status().Redundant)
 
 		e.repaired.Store(true)

@@ -62,6 +62,7 @@ func loseDiskForCopies(t *testing.T, level, name string) {
 	require.Contains(t, p.W.AwaitToDo("COPIES_DISK_FAILED", "", name).Text, disk.Device)
 	p.W.Await(func(s *v1.StatusResponse) bool { return s.Vms[0].State == v1.VM_ONE_COPY })
 	write(2)
+	require.Contains(t, p.W.AwaitToDo("COPY_UNUSABLE", "db", name).Text, "because the disk for copies there does not work")
 	disk.Return()
 	awaitRedundant()
 	write(3)

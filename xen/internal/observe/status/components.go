@@ -122,6 +122,21 @@ func (w *view) describeFaults() (failed []*v1.FailedComponent) {
 	return failed
 }
 
+// PassiveFault is the toolstack's fault on a host that only votes. Other members recognize it by its name.
+var PassiveFault = health.Fault{
+	Name: "xenstore", Cause: "it has not answered since the daemon started, so the host serves no guest and no copy",
+}
+
+func (w *view) isPassive(host model.NodeID) bool {
+	return slices.ContainsFunc(w.facts.Faults, health.Fault{Member: host, Component: health.Toolstack, Name: PassiveFault.Name}.Same)
+}
+
+func (w *view) copiesDiskFailed(host model.NodeID) bool {
+	return slices.ContainsFunc(w.facts.Faults, func(f health.Fault) bool {
+		return f.Member == host && f.Component == health.CopiesDisk && !f.Uncertain
+	})
+}
+
 func capitalize(clause string) string { return strings.ToUpper(clause[:1]) + clause[1:] }
 
 // onlyCutOff reports whether a member that this one does not hear is known to run, because it reports a failed link through another.

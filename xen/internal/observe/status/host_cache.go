@@ -23,7 +23,7 @@ func (r *Reporter) hasHostCache(c *pool.Config) bool {
 func (r *Reporter) describeHostCache(c *pool.Config, hosts model.NodeSet) string {
 	return fmt.Sprintf("The emulated disks of %s use the page cache of %s, so acknowledged writes can be lost if that host fails. "+
 		"Its daemon keeps trying to switch them, and logs the cause. Install PV drivers in the guest, or restart it with the default "+
-		"device model, without a stub domain or dm_restrict.", r.node.VMName(c.VM), events.List(r.node.MemberNames(hosts)))
+		"device model, without a stub domain, dm_restrict or device_model_user.", r.node.VMName(c.VM), events.List(r.node.MemberNames(hosts)))
 }
 
 func (w *view) addHostCaches() {

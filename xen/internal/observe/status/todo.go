@@ -106,6 +106,10 @@ func (w *view) memberToDo(m *v1.Member) (items []todo.Item) {
 		if cause, known := causes[vm]; known {
 			item.Code, item.Command = cause.Code, cause.Command
 		}
+		if item.Code == todo.CopyUnusable.Code && w.copiesDiskFailed(id) { // the copy's own error is only a symptom
+			item.Text = fmt.Sprintf("the copy of %s on %s cannot be used, because the disk for copies there does not work. "+
+				"Resync starts automatically once that disk works and is mounted.", vm, m.Name)
+		}
 		items = append(items, item)
 	}
 	corrupt := w.cfg.Inventory.Corrupt(id)

@@ -59,6 +59,9 @@ func (w *view) describeVM(i int) *v1.VM {
 		v.Note = w.notKnownNote(c, verdict.OnlyCopy)
 	case v1.VM_STARTING:
 		v.Note = "is starting on " + v.RunsOn
+		if w.isPassive(c.Primary) {
+			v.Note = "waits for the toolstack on " + v.RunsOn
+		}
 		if c.Cause == pool.KindClaim {
 			v.Note = fmt.Sprintf("starts on %s once it is certain to have stopped on %s", v.RunsOn, v.OtherCopy)
 		}
@@ -154,6 +157,8 @@ func (w *view) describeOneCopy(v *v1.VM, c *pool.Config) {
 		v.Note = v.OtherCopy + " is unreachable, so no host could take over"
 	case !w.heard.Has(other):
 		v.Note = v.OtherCopy + " is unreachable; resync starts when it returns"
+	case w.isPassive(other):
+		v.Note = "resync waits for the toolstack on " + v.OtherCopy
 	case !c.InSync.Has(other) && w.pool.Retired(pool.Part{Component: model.ComponentHost, Node: other}):
 		v.Note = v.OtherCopy + " is out of service; resync starts after holdfast clear"
 	case w.pool.Retired(pool.Part{Component: model.ComponentDisk, Node: behind, VM: c.VM}):
