@@ -27,6 +27,9 @@ type Config struct {
 	Hosts, Witnesses model.NodeSet
 	// Witness says of a member that is not in Witnesses, and joins later, that it only votes.
 	Witness bool
+	// Passive says that this host cannot find out which instances it has. It votes, and keeps the standings of its copies. But it does
+	// nothing for any VM, tells the other homes nothing, and refuses the orders that it would have to carry out.
+	Passive bool `json:",omitempty"`
 	// Contacts are members that a host which is not in Hosts turns to until the log tells it who
 	// the members are. Such a host does nothing before an operator has ordered the pool to take it in.
 	Contacts model.NodeSet

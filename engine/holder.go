@@ -59,7 +59,7 @@ func (n *Node) touchShared() {
 
 // leaseAt returns when keepLease has something to do.
 func (n *Node) leaseAt() model.Time {
-	if n.needs.Home == 0 {
+	if n.needs.Home == 0 || n.cfg.Passive {
 		return model.Never // an override may have discarded why this host has a lease; the watchdog is left as it is
 	}
 	at := n.lease.NextWake()

@@ -158,7 +158,7 @@ func (n *Node) Step(now model.Time, ev *model.Event) []model.Effect {
 	}
 	n.clock(now, ev)
 	n.handle(ev)
-	n.inventoried = ev.Kind != model.EventStart && ev.Kind != model.EventInstance
+	n.inventoried = !n.cfg.Passive && ev.Kind != model.EventStart && ev.Kind != model.EventInstance
 	if !n.calm() {
 		n.timers()
 		n.review()
@@ -348,7 +348,10 @@ func (n *Node) route() {
 // wake asks for the next EventWake if the instant changed.
 func (n *Node) wake() {
 	n.endStep()
-	next := min(n.ownDue, n.roster.nextWake())
+	next := n.ownDue
+	if !n.cfg.Passive {
+		next = min(next, n.roster.nextWake())
+	}
 	if n.dueAt = next; next != model.Never {
 		next = max(next, n.now+1) + n.stalled
 	}

@@ -49,6 +49,10 @@ var unknownVM = obstacle{Code: model.CodeUnknownVM, Why: "this member knows no s
 
 // carryOut starts a command whose destination is this member.
 func (n *Node) carryOut(o *model.Order, from caller, deadline model.Time) {
+	if n.cfg.Passive {
+		n.answer(from, obstacle{Code: model.CodeUnavailable, Why: "the host only votes until its toolstack works; use another member"})
+		return
+	}
 	state, outcome := n.dispatch(o, n.newOperation(from, deadline))
 	if state == lifecycle.Finished {
 		n.answer(from, outcome)

@@ -24,7 +24,7 @@ func (n *Node) receive(ev *model.Event) {
 	case model.MsgAnswer:
 		n.receiveAnswer(m)
 	default:
-		if t := n.vm(m.VM); t != nil {
+		if t := n.vm(m.VM); t != nil && !n.cfg.Passive {
 			if carriesDiskData(m.Kind) && m.From == t.Config().Primary {
 				n.beforeWrite(t)
 			}

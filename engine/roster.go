@@ -151,7 +151,7 @@ func (r *roster) nextWake() model.Time {
 // erase has the runner forget a copy of a VM of which this host is to keep nothing. It does so once in each life,
 // because an earlier one may have crashed before it was done.
 func (n *Node) erase(cfg *pool.Config) {
-	if n.incarnation != 0 && !n.erased[cfg.VM] {
+	if n.incarnation != 0 && !n.cfg.Passive && !n.erased[cfg.VM] {
 		n.erased[cfg.VM] = true
 		n.out.Add(model.EffectErase, cfg.VM).Gen = cfg.Gen
 	}
@@ -168,7 +168,7 @@ func (n *Node) letGo() {
 			}
 			n.keepIf(func(other *tenant) bool { return other != t })
 		}
-		if n.incarnation != 0 && n.past[p.VM] < p.Gen {
+		if n.incarnation != 0 && !n.cfg.Passive && n.past[p.VM] < p.Gen {
 			if n.past == nil {
 				n.past = map[model.VMID]model.Gen{}
 			}

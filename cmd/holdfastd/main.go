@@ -157,12 +157,15 @@ func (p places) work(ctx context.Context, c member.Config, log *slog.Logger) err
 	if cfg.Installed = installed(program, os.Args[1:]); underSystemd() {
 		cfg.Restart = restart
 	}
-	if identity.Role == member.Host {
+	if identity.Role == member.Host && xenstoreAnswers(ctx, &cfg) {
 		daemon.BoundGarbage()
 		cfg.GuestConfigs = xlcfg.Folder
-		if cfg.Hypervisor, err = dom0.Open(p.run); err != nil {
+		host, err := dom0.Open(p.run)
+		if err != nil {
 			return err
 		}
+		host.BePatient(c.Patience)
+		cfg.Hypervisor = host
 		if inDom0() {
 			cfg.Reset, cfg.SystemRoot = resetHost, "/"
 		}
@@ -190,6 +193,13 @@ func (p places) work(ctx context.Context, c member.Config, log *slog.Logger) err
 		}
 	}
 	return daemon.Run(ctx, cfg)
+}
+
+// xenstoreAnswers reports whether Xen can be opened without hanging. If not, it configures a daemon that only votes and reports.
+func xenstoreAnswers(ctx context.Context, cfg *daemon.Config) bool {
+	// With a high patience, systemd would give the start up first. This never shortens its limit.
+	member.Notify(fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d", (2 * cfg.ToolstackTimeout()).Microseconds()))
+	return cfg.AwaitToolstack(ctx, dom0.AwaitXenstore)
 }
 
 // identity returns who this machine is, as soon as it is in a pool.

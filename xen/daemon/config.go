@@ -65,6 +65,9 @@ type Config struct {
 	Quiet bool
 	// Hypervisor runs the guests; a witness has none. Run closes it.
 	Hypervisor hypervisor.Hypervisor
+	// ToolstackAnswers is set, in place of Hypervisor, on a host whose toolstack hangs: see AwaitToolstack. The daemon then only votes
+	// and reports. It ends when the channel is closed, or sooner, and has to be started again.
+	ToolstackAnswers <-chan struct{}
 	// GuestConfigs is the folder with the configuration files of this host's guests, each named NAME.cfg; empty: there is none.
 	GuestConfigs string
 	// Simulated says that the pool's hosts and guests are not real. The console shows that.

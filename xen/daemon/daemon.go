@@ -18,6 +18,9 @@ type Daemon struct{ parts }
 // Run starts the daemon from what its disk and its hypervisor hold, and returns when ctx ends or the daemon cannot go on. Guests keep
 // running without it.
 func Run(ctx context.Context, cfg Config) error {
+	if cfg.ToolstackAnswers != nil {
+		return runPassive(ctx, cfg)
+	}
 	d := &Daemon{}
 	defer d.close(&cfg)
 	if err := d.open(ctx, &cfg); err != nil {

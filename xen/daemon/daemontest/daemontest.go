@@ -321,7 +321,7 @@ func (m *Member) begin() (ready chan struct{}) {
 	cfg.Boot, cfg.Quiet, cfg.Hooks = m.Boot, m.Quiet, m.Hooks
 	cfg.Version, cfg.Installed, cfg.Restart, cfg.Reset = m.Version, m.Installed, m.Restart, m.Reset
 	cfg.PowerOff, cfg.SystemRoot = m.ShutDown, m.SystemRoot
-	if m.Host != nil {
+	if m.Host != nil && cfg.AwaitToolstack(ctx, func(ctx context.Context) { _ = m.Host.CheckToolstack(ctx) }) {
 		cfg.Hypervisor = m.Host
 	}
 	if m.ActiveExtents > 0 {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strings"
 	"sync"
 	"time"
 
@@ -27,6 +28,14 @@ func (q *Request) timeout() time.Duration {
 		return min(q.Method.Timeout, maxMethodTimeout)
 	}
 	return CallTimeout
+}
+
+// onlyForStatus reports whether a request asks for no more than a member's report or its time.
+func (q *Request) onlyForStatus() bool {
+	if q.Method != nil {
+		return strings.HasPrefix(q.Method.Name, "status.")
+	}
+	return *q == Request{Progress: q.Progress, Time: q.Time}
 }
 
 // OnRequest adds a handler that fills in its part of each reply. It is called outside the loop, for several requests at once.
@@ -100,6 +109,9 @@ func (c *Cluster) answerAll(from model.NodeID, conn net.Conn) error {
 		}
 		if err := c.requireMember(from); err != nil {
 			return err
+		}
+		if c.node.Settings().Passive && !q.onlyForStatus() {
+			return errors.New("this host knows neither its guests nor its copies") // an empty reply would say that it has none
 		}
 		if q.Stream != nil && c.streams[q.Stream.Name] != nil {
 			return c.answerStream(from, q.Stream, decoder, conn)
