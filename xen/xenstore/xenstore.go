@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"holdfast/xen/hypercall"
+	"holdfast/xen/internal/base/nonblock"
 )
 
 var (
@@ -86,7 +87,7 @@ func Open() (*Store, error) {
 
 // Use speaks with xenstored over conn.
 func Use(conn net.Conn) *Store {
-	s := &Store{connection: &connection{conn: conn, waiting: map[uint32]chan reply{}, watches: map[string]func(string){}}}
+	s := &Store{connection: &connection{conn: nonblock.Wrap(conn), waiting: map[uint32]chan reply{}, watches: map[string]func(string){}}}
 	go s.receive()
 	return s
 }

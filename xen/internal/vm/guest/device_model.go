@@ -13,7 +13,8 @@ import (
 	"holdfast/xen/internal/core/node"
 )
 
-// deviceModelInterval is how often the device model of each guest and twin has to respond.
+// deviceModelInterval is how often the device model of a guest or twin at level ft has to respond. The others are asked in every
+// second round, together with the disks, because that is much of what an idle daemon does.
 const deviceModelInterval = 5 * time.Second
 
 // deviceModel is the evidence about the QEMU of one domain. It belongs to the loop.
@@ -70,19 +71,18 @@ func (v *VM) deviceModel() *deviceModel {
 	return nil
 }
 
-// pollDeviceModels reports those that have failed, and checks all of them if that is due.
+// pollDeviceModels reports those that have failed, and checks those that are due.
 func (h *Host) pollDeviceModels(vms []*VM) {
-	due := time.Since(h.deviceModelsChecked) >= deviceModelInterval
-	if due {
-		h.deviceModelsChecked = time.Now()
-	}
+	last, round := h.deviceModelRound, int64(h.cfg.Node.Uptime()/deviceModelInterval)
+	h.deviceModelRound = round
+	due, allDue := round != last, round/2 != last/2
 	var faults []health.Fault
 	for _, v := range vms {
 		m := v.deviceModel()
 		if m == nil {
 			continue
 		}
-		if due {
+		if allDue || due && v.env.Config().Level == model.LevelFT {
 			m.check(h.cfg.Node)
 		}
 		fault := health.Fault{Name: v.env.Name, VMs: []model.VMID{v.ID()}}

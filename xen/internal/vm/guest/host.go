@@ -65,8 +65,8 @@ type Host struct {
 	toolstackFailed bool          // likewise
 	departing       bool          // see SetDeparting
 
-	deviceModels        *health.Sensor
-	deviceModelsChecked time.Time
+	deviceModels     *health.Sensor
+	deviceModelRound int64 // the number of the last one, by the node's uptime
 
 	cfg    Config
 	vms    map[model.VMID]*VM

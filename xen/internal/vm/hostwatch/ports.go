@@ -33,6 +33,7 @@ func (p *Ports) Run() {
 			select {
 			case <-changed:
 			case <-time.After(checkInterval - n.Uptime()%checkInterval): // together with the daemon's other timers
+				continue
 			case <-n.Context().Done():
 			}
 		}
