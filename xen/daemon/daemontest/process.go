@@ -112,7 +112,10 @@ func (m *Member) Fault(what string) {
 func (m *Member) Heal() { m.Fault("heal") }
 
 // Main is a member's process if this is to be one; then it does not return. TestMain calls it first.
-func Main() {
+func Main() { MainWith(func(*daemon.Config) {}) }
+
+// MainWith is like Main, and lets the test's package change the member's configuration.
+func MainWith(configure func(*daemon.Config)) {
 	text := os.Getenv(variable)
 	if text == "" {
 		return
@@ -120,7 +123,7 @@ func Main() {
 	var s setup
 	err := json.Unmarshal([]byte(text), &s)
 	if err == nil {
-		err = s.run()
+		err = s.run(configure)
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -130,7 +133,7 @@ func Main() {
 }
 
 // run is the life of a member's process.
-func (s *setup) run() error {
+func (s *setup) run(configure func(*daemon.Config)) error {
 	ctx, stop := context.WithCancelCause(context.Background())
 	faults, meter := &faults{}, &meter{lag: s.Lag}
 	m := &Member{folder: s.Folder, Socket: s.Socket, identity: s.Identity, addresses: s.Addresses}
@@ -154,6 +157,7 @@ func (s *setup) run() error {
 	if s.Identity.Role == member.Host {
 		cfg.Hypervisor = meter.network.NewHost()
 	}
+	configure(&cfg)
 	m.serve(ctx, &cfg, stop, func(*daemon.Daemon) { fmt.Println("ready") })
 	go func() {
 		for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {

@@ -31,7 +31,7 @@ var (
 )
 
 func TestMain(m *testing.M) {
-	daemontest.Main()
+	daemontest.MainWith(addSensors)
 	os.Exit(m.Run())
 }
 
@@ -39,6 +39,7 @@ func TestMain(m *testing.M) {
 func BenchmarkCost(b *testing.B) {
 	b.Setenv("GOMAXPROCS", cmp.Or(*processors, os.Getenv("GOMAXPROCS")))
 	b.Run("network", measureNetwork)
+	b.Run("sensors", measureSensors)
 	b.Run("warm", func(b *testing.B) { measureDisk(b, 64*mib, true) })
 	b.Run("cold", func(b *testing.B) { measureDisk(b, *coldGiB<<30, false) })
 }
