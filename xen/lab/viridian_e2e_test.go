@@ -49,7 +49,7 @@ func TestWindowsClocks(t *testing.T) {
 	after := l.ask("pm-timer")
 	drift := (after.since(before, probe.PMTimer) - after.since(before, probe.TSC)).Abs() // it may have wrapped
 	t.Logf("at level ft the PM timer was off by %v after %v", drift, after.since(before, probe.TSC))
-	assert.Greater(t, drift, pause/100, "docs/reference/edge-cases.md says that the PM timer is wrong")
+	assert.Greater(t, drift, pause/100, "docs/limits.md says that the PM timer is wrong")
 	l.checkVPAssist("at level ft")
 	time.Sleep(window)
 	p.awaitRedundant(primary)
