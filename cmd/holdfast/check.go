@@ -49,7 +49,7 @@ func (a *app) checkCommand() *cobra.Command {
 		Short: "Decide whether recorded client histories are linearizable",
 		Long: `Reads histories in Holdfast's own format (JSON Lines), or as Jepsen and Knossos write them:
 history.edn, history.txt and jepsen.log. It decides whether one correct object could have
-given these answers. The format is detected automatically; docs/reference/history.md describes it.
+given these answers. The format is detected automatically; reports/history/README.md describes it.
 The file - is standard input.`,
 		Example: "  holdfast check history.jsonl\n  holdfast check --initial 0 --html failure.html history.edn",
 		Args:    someArguments("one history file or more"),

@@ -29,14 +29,26 @@ type block struct{ language, file, text string }
 
 var fence = regexp.MustCompile("(?ms)(?:^`([^`\n]+)`:\n\n)?^```(\\w*)\n(.*?)^```$")
 
-// manual reads the README and all pages of docs.
+// besideCode are the pages that are not in docs.
+var besideCode = []string{
+	"../../README.md",
+	"../../engine/FORMATS.md",
+	"../../reports/history/README.md",
+	"../../scenarios/README.md",
+	"../../xen/FORMATS.md",
+	"../../xen/api/README.md",
+	"../../xen/internal/testbed/README.md",
+	"../../xen/lab/README.md",
+}
+
+// manual reads all pages.
 func manual(t *testing.T) (pages []page) {
 	t.Helper()
 	paths, err := filepath.Glob("../../docs/*.md")
 	require.NoError(t, err)
 	nested, err := filepath.Glob("../../docs/*/*.md")
 	require.NoError(t, err)
-	for _, path := range slices.Concat(paths, nested, []string{"../../README.md"}) {
+	for _, path := range slices.Concat(paths, nested, besideCode) {
 		text, err := os.ReadFile(path)
 		require.NoError(t, err)
 		p := page{path: path, text: string(text)}

@@ -219,7 +219,7 @@ func (a *app) labFault(o *labOptions) *cobra.Command {
 		Use:   "fault FAULT",
 		Short: "Inject a network, disk or power fault, in scenario syntax",
 		Long: `Injects a fault into the lab's network, a host's disk or its power, written as in a scenario
-script (docs/reference/scenarios.md), with the hosts' names.`,
+script (scenarios/README.md), with the hosts' names.`,
 		Example: "  holdfast lab fault 'cut a1 a <-> b for 10s'\n  holdfast lab fault 'disk-slow a db by 50ms for 1m'\n  holdfast lab fault 'power-off b lose-unsynced'\n  holdfast lab fault 'isolate b'\n  holdfast lab fault heal-all",
 		Args:    someArguments("a fault, written as in a script"),
 		RunE: func(cmd *cobra.Command, args []string) error {

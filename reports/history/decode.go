@@ -81,7 +81,7 @@ func (l *lineReader) locateInvalid(err error) error {
 func expectation(reason string) (found, expected string) {
 	found, expected, stated := strings.Cut(reason, "; expected ")
 	if !stated {
-		expected = "what docs/reference/history.md describes"
+		expected = "what reports/history/README.md describes"
 	}
 	return found, expected
 }

@@ -7,7 +7,7 @@
 //	simulator, lab clients ──► Recorder ─┐
 //	files of other tools   ──► Open ─────┼──► History ──► reports/check
 //	files of this tool     ──► Decode ───┘       │
-//	                                             └──► Encode (JSON Lines, docs/reference/history.md)
+//	                                             └──► Encode (JSON Lines, reports/history/README.md)
 //
 // Three rules make a history fit for checking, and every way into the package
 // enforces them:

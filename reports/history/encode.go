@@ -9,7 +9,7 @@ import (
 )
 
 // FormatVersion is the version of the file format that Encode produces and the
-// only one that Decode accepts. The format is described in docs/reference/history.md.
+// only one that Decode accepts. The format is described in reports/history/README.md.
 const FormatVersion = 1
 
 // fileHeader is the first line of a file.

@@ -82,7 +82,7 @@ func (o Options) decode(name string, r io.Reader) (*History, error) {
 	case bytes.IndexByte(text, 0) >= 0:
 		return nil, fail(excerpt(line), "a history: "+textfile.Binary)
 	default:
-		return nil, fail(excerpt(line), `a history: a {"holdfast_history" header, Jepsen's history.edn, history.txt or jepsen.log, or EDN maps of operations; docs/reference/history.md shows how to write one`)
+		return nil, fail(excerpt(line), `a history: a {"holdfast_history" header, Jepsen's history.edn, history.txt or jepsen.log, or EDN maps of operations; reports/history/README.md shows how to write one`)
 	}
 }
 

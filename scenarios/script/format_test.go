@@ -164,7 +164,7 @@ func TestEventsAreTheEnginesNotices(t *testing.T) {
 	}
 }
 
-const referencePage = "../../docs/reference/scenarios.md"
+const referencePage = "../../scenarios/README.md"
 
 // tables returns the tables of the reference that the code knows: what precedes each one, and its rows.
 func tables() map[string][]string {

@@ -6,7 +6,7 @@ import (
 	"holdfast/xen/internal/archive"
 )
 
-// The format of backups, for clients. docs/dev/formats.md specifies it.
+// The format of backups, for clients. xen/FORMATS.md specifies it.
 type (
 	// Manifest describes a backup.
 	Manifest = archive.Manifest

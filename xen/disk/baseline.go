@@ -55,7 +55,7 @@ type Baseline struct {
 	reading *Place  // where the copy is open, or nil; see BeginReading
 }
 
-// storedBaseline is the file of a baseline, in JSON. See docs/dev/formats.md.
+// storedBaseline is the file of a baseline, in JSON. See xen/FORMATS.md.
 type storedBaseline struct {
 	Pool string     `json:"pool"`
 	VM   model.VMID `json:"number"`

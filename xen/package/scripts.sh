@@ -14,7 +14,7 @@ witness=holdfast-witness
 
 has_systemd() { [ -d /run/systemd/system ]; }
 
-# Applies an action of find to the daemon's own files, as docs/dev/formats.md lists them. Anything else in the state folder may hold
+# Applies an action of find to the daemon's own files, as xen/FORMATS.md lists them. Anything else in the state folder may hold
 # a guest's data: disks.folder and a guest's images can have any name.
 state_files() {
 	find "$state/" -mindepth 1 -maxdepth 1 \( ! -type d -o -empty \) -regextype posix-extended -regex \

@@ -218,7 +218,7 @@ func TestPurge(t *testing.T) {
 
 // TestHooksTouchOnlyStateFiles: disks may be anywhere in the state folder. The files to delete are those of the manual.
 func TestHooksTouchOnlyStateFiles(t *testing.T) {
-	manual, err := os.ReadFile("../../docs/dev/formats.md")
+	manual, err := os.ReadFile("../../xen/FORMATS.md")
 	require.NoError(t, err)
 	_, section, _ := strings.Cut(string(manual), "## State directory")
 	section, _, _ = strings.Cut(section, "\n## ")

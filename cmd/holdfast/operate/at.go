@@ -25,7 +25,7 @@ func atCommand(t Terminal) *cobra.Command {
 command, and resumes the member. A command that cuts the host's power or a link therefore takes
 effect at exactly that moment. The member stays suspended for at most 30 seconds.
 
-Stages (see docs/reference/scenarios.md):` + stages(),
+Stages (see scenarios/README.md):` + stages(),
 		Example: "  holdfast at db captured -- ipmitool -H bmc-a chassis power off",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if cmd.ArgsLenAtDash() != 2 || len(args) < 3 {

@@ -38,7 +38,7 @@ func (v Volume) view(run program.Runner, offset int64, read func(dir string) err
 	return errors.Join(read(dir), run.Do("umount", dir))
 }
 
-// claim has some fields of an entry in claims.json, which docs/dev/formats.md describes.
+// claim has some fields of an entry in claims.json, which xen/FORMATS.md describes.
 type claim struct{ VM, State, Path, Identity string }
 
 // stateFolders are where the daemon's state directory is, depending on where the file system was mounted.

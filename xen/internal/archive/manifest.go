@@ -4,7 +4,7 @@
 //	disks/NAME/OFFSET   data of a disk, at an offset in bytes; what no piece covers is zeros
 //	checksum.xxh64      the XXH64 of all bytes before this member
 //
-// Only a complete archive has the last member, so one that was cut short is never taken for a backup. docs/dev/formats.md is the
+// Only a complete archive has the last member, so one that was cut short is never taken for a backup. xen/FORMATS.md is the
 // specification. A Reader or Writer belongs to one goroutine. The package opens no files: names in an archive are never paths.
 package archive
 

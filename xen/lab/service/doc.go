@@ -1,6 +1,6 @@
 // Package service is what the lab's guests offer on the network: registers that clients read, write, and compare and
 // swap. It is the real counterpart of the simulator's guest, and what it answers makes a history of model register or
-// cas-register (docs/reference/history.md).
+// cas-register (reports/history/README.md).
 //
 //	clients ─ TCP ─► connections ─► one loop: take what waits, apply, make durable, answer
 //	                                            │                     │

@@ -15,7 +15,7 @@ import (
 	v1 "holdfast/xen/api/holdfast/v1"
 )
 
-// This file follows the files of snapshots. It reads them as docs/dev/formats.md describes them, without the daemon's code.
+// This file follows the files of snapshots. It reads them as xen/FORMATS.md describes them, without the daemon's code.
 
 // snapshot is what the test knows about one, from the moment at which its folder first got its final name.
 type snapshot struct {

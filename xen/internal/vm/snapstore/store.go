@@ -38,7 +38,7 @@ const (
 	sumsSuffix    = ".sums"
 )
 
-// Manifest describes a snapshot. It is the same on all hosts. See docs/dev/formats.md.
+// Manifest describes a snapshot. It is the same on all hosts. See xen/FORMATS.md.
 type Manifest struct {
 	// Format is set by Create.
 	Format int `json:"holdfastSnapshot"`

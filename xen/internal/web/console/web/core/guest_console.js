@@ -1,4 +1,4 @@
-// Keeps the WebSocket of a guest's screen or serial console open while its page is shown. docs/reference/api.md describes the protocol.
+// Keeps the WebSocket of a guest's screen or serial console open while its page is shown. xen/api/README.md describes the protocol.
 
 import { messageOf } from "./api.js";
 import { isStale, live } from "./live.js";
