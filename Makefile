@@ -65,6 +65,9 @@ TRY        ?=
 # Where make test-deps puts what is not from Debian.
 TOOLS       = out/tools
 export PATH := $(PATH):$(CURDIR)/$(TOOLS)/bin
+# How the targets named *-deps become root.
+SUDO       ?= sudo
+INSTALL_TOOLS = SUDO='$(SUDO)' GO='$(GO)' sh .ci/install-tools
 CONSOLE     = xen/internal/web/console
 NPM         = $(TOOLS)/npm/node_modules
 MAILPIT     = github.com/axllent/mailpit@v1.33.1
@@ -107,8 +110,19 @@ HAVE_CC := $(shell command -v "$$($(GO) env CC)" >/dev/null 2>&1 && echo yes)
 .DEFAULT_GOAL := build
 .PHONY: cost-bench snapshot-bench help build try test-deps debian-test-deps browser-test browser-bench script-test script-lint package firmware firmware-deps iso iso-deps iso-test api reference certify campaign campaign-daemon campaign-coverage explore seeded overlay test test-all test-rest plain race bench ft-bench large-bench idle-bench import-deps disk-deps disk-test disk-bench portable apidiff lint fmt fuzz planted lab-deps lab-avx-deps lab lab-test lab-ci lab-baseline demo stock-deps stock-demo workload-deps workload-bench clean
 
+FIRST_TARGETS = try build test lint demo package iso clean
+# Prints the targets whose names match $(1), with their descriptions.
+DESCRIBE = sed -nE 's/^($(1)):.*\#\# /  \1\t/p' $(MAKEFILE_LIST) | expand -t 21
+
 help: ## list the targets
-	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  \1\t/' | expand -t 12
+	@echo "Start here:"
+	@$(foreach target,$(FIRST_TARGETS),$(call DESCRIBE,$(target));)
+	@printf '\nMore tests and tools:\n'
+	@$(call DESCRIBE,[a-z-]+) | grep -vE '^  ($(subst $() ,|,$(FIRST_TARGETS))|[a-z-]*bench|[a-z-]+-deps) '
+	@printf '\nBenchmarks:\n'
+	@$(call DESCRIBE,[a-z-]*bench)
+	@printf '\nInstalling tools (on Debian or a derivative, as root or with sudo):\n'
+	@$(call DESCRIBE,[a-z-]+-deps)
 
 build: ## build bin/holdfast, static and without cgo, and bin/host, the files that hosts and witness get
 	CGO_ENABLED=0 $(GO) build -trimpath -o bin/ ./cmd/holdfast
@@ -135,9 +149,6 @@ package: ## build the packages holdfast and holdfast-witness in out, as .deb and
 firmware: ## build the package holdfast-firmware in out: UEFI for guests, from Debian 13's source of OVMF
 	@bash xen/package/firmware/build.sh
 
-firmware-deps: ## install what make firmware needs (Debian or a relative, as root)
-	@$(MAKE) --no-print-directory lab-deps LAB_PACKAGES='acpica-tools debian-archive-keyring dpkg-dev g++ nasm python3 uuid-dev'
-
 iso: GOFLAGS += -overlay=
 iso: iso-deps ## build the installation image in out: Debian 13 with Xen and Holdfast
 	@$(MAKE) --no-print-directory firmware package FORMATS=deb ARCH=amd64 VERSION=$(VERSION)
@@ -145,11 +156,8 @@ iso: iso-deps ## build the installation image in out: Debian 13 with Xen and Hol
 	@bash xen/package/iso/build.sh $(ISO) bin/package/holdfast-install \
 	  out/holdfast_$(VERSION)_amd64.deb out/holdfast-witness_$(VERSION)_amd64.deb out/holdfast-firmware_*.deb
 
-iso-deps: firmware-deps ## install what make iso needs (Debian 12 or later; as root or with sudo)
-	@$(MAKE) --no-print-directory lab-deps LAB_PACKAGES='mmdebstrap mtools squashfs-tools uidmap xorriso'
-
 iso-test: iso debian-test-deps ## install two hosts and a witness from the image in emulated machines, operate them in Chromium, and break their components
-	@$(MAKE) --no-print-directory lab-deps LAB_PACKAGES='$(LAB_PACKAGES) iproute2 nftables openssh-client ovmf postgresql-client qemu-utils'
+	@$(INSTALL_TOOLS) packages $(LAB_PACKAGES) iproute2 nftables openssh-client ovmf postgresql-client qemu-utils
 	HOLDFAST_ISO=$(abspath $(ISO)) $(GO) test -count=1 -timeout 1h -tags browser -run TestBuildDatabaseGuest ./xen/internal/testbed/isotest
 	for test in $(ISO_TESTS); do \
 	  HOLDFAST_ISO=$(abspath $(ISO)) $(GO) test -exec 'unshare --map-root-user --net' -count=1 -timeout 3h -parallel 3 -tags browser \
@@ -216,59 +224,6 @@ endif
 	@$(MAKE) --no-print-directory script-test browser-test
 	@$(HAVE_RELEASED) || echo "make test-all: the pool of mixed versions may have been SKIPPED: $(NO_RELEASED)"
 
-test-deps: debian-test-deps $(NPM) $(TOOLS)/bin/mailpit $(TOOLS)/bin/promtool $(TOOLS)/bin/ovs-vsctl $(TOOLS)/bin/ifup ## install what tests need: Chromium, Node, npm packages, Mailpit, mandoc, promtool, Open vSwitch, restic, NUT
-
-SUDO ?= sudo
-debian-test-deps:
-	@missing=""; \
-	command -v chromium >/dev/null || command -v chromium-browser >/dev/null || command -v google-chrome >/dev/null || missing="chromium fonts-dejavu-core"; \
-	command -v node >/dev/null || missing="$$missing nodejs"; \
-	command -v npm >/dev/null || missing="$$missing npm"; \
-	command -v mandoc >/dev/null || missing="$$missing mandoc"; \
-	command -v restic >/dev/null || missing="$$missing restic"; \
-	[ -x /sbin/mkfs.xfs ] && [ -x /sbin/mkfs.ext4 ] && [ -x /sbin/sfdisk ] || missing="$$missing xfsprogs e2fsprogs fdisk"; \
-	command -v mksquashfs >/dev/null || missing="$$missing squashfs-tools"; \
-	[ -x /lib/nut/dummy-ups ] || missing="$$missing nut-server nut-client"; \
-	command -v ovsdb-tool >/dev/null || missing="$$missing openvswitch-common"; \
-	[ -n "$$missing" ] || exit 0; \
-	sudo=""; [ "$$(id -u)" = 0 ] || sudo='$(SUDO)'; \
-	echo "make test-deps: installing $$missing"; \
-	command -v apt-get >/dev/null && $$sudo apt-get -q update && \
-	  $$sudo env DEBIAN_FRONTEND=noninteractive apt-get -q -y install --no-install-recommends $$missing || \
-	  { echo "make test-deps: that needs apt-get, and root or sudo. Install these yourself: $$missing"; exit 1; }
-
-# The packages are installed outside the source tree, where no tool that walks it has to know them.
-$(NPM): $(CONSOLE)/package.json $(CONSOLE)/package-lock.json
-	@command -v npm >/dev/null || $(MAKE) --no-print-directory debian-test-deps
-	@mkdir -p $(@D) && cp $^ $(@D)
-	cd $(@D) && npm ci --ignore-scripts --no-audit --no-fund || { rm -rf $(CURDIR)/$@; exit 1; }
-	@touch $@
-
-$(TOOLS)/bin/mailpit:
-	@mkdir -p $(@D)
-	if command -v micromamba >/dev/null && micromamba create -q -y -p $(CURDIR)/$(TOOLS)/mailpit --override-channels -c conda-forge mailpit; \
-	then ln -sf ../mailpit/bin/mailpit $@; else CGO_ENABLED=0 GOBIN=$(CURDIR)/$(@D) $(GO) install $(MAILPIT); fi
-
-# Installed, ifupdown would take part in this machine's boot.
-$(TOOLS)/bin/ifup: | debian-test-deps
-	@mkdir -p $(@D); command -v ifup >/dev/null || ( cd $(@D) && trap 'rm -f ifupdown*.deb' EXIT && apt-get -q download ifupdown && \
-	  dpkg-deb --fsys-tarfile ifupdown*.deb | tar -x -m --wildcards --transform='s,.*/,,' '*/sbin/ifup' ) || \
-	  echo "make test-deps: there is no ifup, so the test of returning NICs is SKIPPED"
-
-# Debian 12 has promtool only in the package of the server, whose installation would start that. So the package is only unpacked.
-$(TOOLS)/bin/promtool:
-	@mkdir -p $(@D); command -v promtool >/dev/null || ( cd $(@D) && trap 'rm -f prom*.deb' EXIT && \
-	  { apt-get -q download promtool 2>/dev/null || apt-get -q download prometheus; } && \
-	  dpkg-deb --fsys-tarfile prom*.deb | tar -x -m --strip-components=3 ./usr/bin/promtool ) || \
-	  echo "make test-deps: there is no promtool, so the test of the PromQL is SKIPPED"
-
-# The same holds for the switch. Its libraries and its database server come with openvswitch-common, which starts nothing.
-$(TOOLS)/bin/ovs-vsctl: | debian-test-deps
-	@mkdir -p $(@D); command -v ovs-vsctl >/dev/null || ( cd $(TOOLS) && trap 'rm -f openvswitch-switch*.deb' EXIT && \
-	  apt-get -q download openvswitch-switch && dpkg-deb -x openvswitch-switch*.deb openvswitch && \
-	  ln -sf ../openvswitch/usr/bin/ovs-vsctl ../openvswitch/usr/lib/openvswitch-switch/ovs-vswitchd bin ) || \
-	  echo "make test-deps: there is no Open vSwitch, so its tests are SKIPPED"
-
 browser-test: ## test the console in Chromium, on a simulated pool (HOLDFAST_SCREENSHOTS=DIR saves every page)
 	$(TEST) -count=1 -tags browser -v ./xen/internal/testbed/try/browser
 
@@ -295,13 +250,6 @@ race: ## run the tests of packages with goroutines under the race detector (need
 
 bench: ## run all benchmarks
 	$(GO) test -run '^$$' -bench . -benchmem ./...
-
-import-deps: ## install the programs that write archives and images for the tests of import (Debian or a relative, as root)
-	command -v qemu-img && command -v xva-img || \
-	  { apt-get -q update && DEBIAN_FRONTEND=noninteractive apt-get -q -y install --no-install-recommends qemu-utils xva-img; }
-
-disk-deps: ## install the programs that disk-test and cost-bench use (Debian or a relative, as root)
-	DEBIAN_FRONTEND=noninteractive apt-get -q -y install --no-install-recommends fio libnbd-bin qemu-utils e2fsprogs
 
 disk-test: ## have hosts, disks and links fail while a guest writes, DISK_ROUNDS times (default 30), and programs of others use its disk
 	HOLDFAST_ROUNDS=$(DISK_ROUNDS) $(GO) test -count=1 -timeout 12h -run Disk -v ./xen/daemon
@@ -363,18 +311,6 @@ planted: overlay ## plant each of the protocol bugs: every one must be found; pr
 	  $(TEST) $(SEEDED) -count=1 -timeout 12h -tags planted -run Planted $(PLANTED); \
 	  status=$$?; cat out/planted.md out/planted-daemon.md out/planted-campaign.md 2>/dev/null; exit $$status
 
-lab-deps: ## install what the lab needs: QEMU and tools (Debian or a derivative; as root or with sudo)
-	@command -v apt-get >/dev/null || { echo "make lab-deps: no apt-get here. The lab needs Debian's archive tools (apt-get, dpkg-deb), xz and QEMU 7.2 or newer (qemu-system-x86_64)."; exit 1; }
-	@missing=""; for p in $(LAB_PACKAGES); do dpkg-query -W -f '$${Status}' $$p 2>/dev/null | grep -q ' installed' || missing="$$missing $$p"; done; \
-	if [ -z "$$missing" ]; then echo "make lab-deps: everything is there"; exit 0; fi; \
-	sudo=""; [ "$$(id -u)" = 0 ] || sudo=sudo; \
-	if [ -n "$$sudo" ] && ! command -v sudo >/dev/null; then echo "make lab-deps: missing:$$missing. Run as root: make lab-deps, or: apt-get install --no-install-recommends$$missing"; exit 1; fi; \
-	echo "make lab-deps: installing$$missing"; \
-	$$sudo apt-get -q update && $$sudo env DEBIAN_FRONTEND=noninteractive apt-get -q -y install --no-install-recommends $$missing
-
-lab-avx-deps: ## install what "holdfast lab up --avx" needs to compile its emulator (Debian or a relative, as root)
-	@$(MAKE) --no-print-directory lab-deps LAB_PACKAGES='$(LAB_PACKAGES) $(AVX_PACKAGES)'
-
 lab: build ## start two real Xen hosts in emulated machines, with a guest, and check them; "bin/holdfast lab down" ends it
 	bin/holdfast lab up --guest
 	bin/holdfast lab check
@@ -392,17 +328,11 @@ demo: ## a VM survives the loss of its host, on real Xen hosts in emulated machi
 	@command -v qemu-system-x86_64 >/dev/null || $(MAKE) --no-print-directory lab-deps
 	@$(MAKE) --no-print-directory build && bin/holdfast lab demo
 
-stock-deps: ## install what the lab needs for stock machines (Debian or a relative, as root)
-	@$(MAKE) --no-print-directory lab-deps LAB_PACKAGES='$(LAB_PACKAGES) $(STOCK_PACKAGES)'
-
 stock-demo: stock-deps build package ## the package on stock Debian hosts: a Debian guest with Redis on LVM survives a power cut; writes out/stock-demo/index.html
 	bin/holdfast lab demo --stock --xen $(XEN) --package out/holdfast_$(VERSION)_$(ARCH).deb --out out/stock-demo
 
 lab-baseline: build ## measure today's ways to protect a VM, RUNS times each (default 10), and print tables like those of docs/performance.md
 	bin/holdfast lab baseline --runs $(RUNS)
-
-workload-deps: ## install what workload-bench needs (Debian or a relative, as root)
-	@$(MAKE) --no-print-directory lab-deps LAB_PACKAGES='$(LAB_PACKAGES) $(STOCK_PACKAGES) $(WORKLOAD_PACKAGES)'
 
 workload-bench: build ## measure xz, iperf3, fio, pgbench and Redis in a Debian guest: unprotected, at ha and ft, with DRBD and with Remus
 	CGO_ENABLED=0 $(GO) build -trimpath -o bin/workload-bench ./xen/lab/internal/workloadbench
@@ -411,3 +341,48 @@ workload-bench: build ## measure xz, iperf3, fio, pgbench and Redis in a Debian 
 
 clean: ## remove what the other targets wrote
 	rm -rf bin out
+
+test-deps: debian-test-deps $(NPM) $(TOOLS)/bin/mailpit $(TOOLS)/bin/promtool $(TOOLS)/bin/ovs-vsctl $(TOOLS)/bin/ifup ## install what tests need: Chromium, Node, npm packages, Mailpit, mandoc, promtool, Open vSwitch, restic, NUT
+
+debian-test-deps:
+	@$(INSTALL_TOOLS) test-packages
+
+# The packages are installed outside the source tree, where no tool that walks it has to know them.
+$(NPM): $(CONSOLE)/package.json $(CONSOLE)/package-lock.json
+	@$(INSTALL_TOOLS) npm $(@D) $^
+
+$(TOOLS)/bin/mailpit:
+	@$(INSTALL_TOOLS) mailpit $(TOOLS) $(MAILPIT)
+
+$(TOOLS)/bin/ifup: | debian-test-deps
+	@$(INSTALL_TOOLS) ifup $(TOOLS)
+
+$(TOOLS)/bin/promtool:
+	@$(INSTALL_TOOLS) promtool $(TOOLS)
+
+$(TOOLS)/bin/ovs-vsctl: | debian-test-deps
+	@$(INSTALL_TOOLS) ovs-vsctl $(TOOLS)
+
+import-deps: ## install the programs that write archives and images for the tests of import
+	@$(INSTALL_TOOLS) import-packages
+
+disk-deps: ## install the programs that disk-test and cost-bench use
+	@$(INSTALL_TOOLS) packages fio libnbd-bin qemu-utils e2fsprogs
+
+lab-deps: ## install what the lab needs: QEMU and tools
+	@$(INSTALL_TOOLS) packages $(LAB_PACKAGES)
+
+lab-avx-deps: ## install what "holdfast lab up --avx" needs to compile its emulator
+	@$(INSTALL_TOOLS) packages $(LAB_PACKAGES) $(AVX_PACKAGES)
+
+stock-deps: ## install what the lab needs for stock machines
+	@$(INSTALL_TOOLS) packages $(LAB_PACKAGES) $(STOCK_PACKAGES)
+
+workload-deps: ## install what workload-bench needs
+	@$(INSTALL_TOOLS) packages $(LAB_PACKAGES) $(STOCK_PACKAGES) $(WORKLOAD_PACKAGES)
+
+firmware-deps: ## install what make firmware needs
+	@$(INSTALL_TOOLS) packages acpica-tools debian-archive-keyring dpkg-dev g++ nasm python3 uuid-dev
+
+iso-deps: firmware-deps ## install what make iso needs (Debian 12 or later)
+	@$(INSTALL_TOOLS) packages mmdebstrap mtools squashfs-tools uidmap xorriso
