@@ -16,7 +16,7 @@ import (
 
 // No script is left out silently: the guide counts those that run, and the others by their reason.
 func TestGuideAccountsForEveryScript(t *testing.T) {
-	guide, err := os.ReadFile("../../../../docs/dev/coverage.md")
+	guide, err := os.ReadFile("../README.md")
 	require.NoError(t, err)
 	names, supported, byReason := library.List(), 0, map[error]int{}
 	for _, name := range names {
