@@ -55,8 +55,11 @@ func (g guest) findDeviceModel() string {
 
 // deviceModelsExit kills the QEMU of the guests without PV drivers: db resumes on its secondary, and win is restarted.
 func deviceModelsExit(r *trial) {
-	r.first.run(r.T, "kill -KILL $("+db.findDeviceModel()+") $("+win.findDeviceModel()+")")
-	r.expectOn(r.second, db)
+	primary, secondary := r.homes(db)
+	primary.run(r.T, "kill -KILL $("+db.findDeviceModel()+")")
+	r.expectOn(secondary, db)
+	r.expectService()
+	r.first.run(r.T, "kill -KILL $("+win.findDeviceModel()+")")
 	r.expectService()
 	r.reboots[win] = 1
 }

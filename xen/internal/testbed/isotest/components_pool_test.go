@@ -37,6 +37,7 @@ func (s faultSite) prepare(t *testing.T) {
 	content, err := os.ReadFile(deb)
 	require.NoError(t, err)
 	s.once(t, "daemons", fmt.Sprintf("%x %s", sha256.Sum256(content), patience), func(t *testing.T) { s.updateDaemons(t, deb, patience) })
+	awaitGuests(t)
 }
 
 // once takes a step unless it was last taken with the same input.
@@ -79,7 +80,8 @@ func (s faultSite) createGuests(t *testing.T) {
 func (s faultSite) updateDaemons(t *testing.T, deb, patience string) {
 	unpacked := t.TempDir()
 	command(t, "dpkg-deb", "--extract", deb, unpacked) // an emulated dpkg takes minutes
-	edit := "s/^patience.*/patience = " + patience + "/; s/timeout-seconds.*/timeout-seconds = 30/"
+	// A copy that hangs has to be given up before Linux in the guests resets its IDE disk, after 30 s.
+	edit := "s/^patience.*/patience = " + patience + "/; s/timeout-seconds.*/timeout-seconds = 20/"
 	s.onBoth(t, func(t *testing.T, host *server) {
 		if _, err := os.Stat(s.file("done-daemons")); err == nil {
 			host.download(t, unpacked, "usr/sbin/holdfastd", "usr/bin/holdfast")
@@ -93,17 +95,19 @@ func (s faultSite) updateDaemons(t *testing.T, deb, patience string) {
 	s.startWitness(t)
 }
 
-// arrange makes the pool healthy, with win and db on the first host and lin on the second.
-func (s faultSite) arrange(t *testing.T) (first, second *server) {
-	s.switchOn(t)
-	s.awaitStatus(t, "the pool has quorum", func(p poolStatus) bool { return p.Majority })
-	s.holdfast(t, "clear --when-ready") // or the faults of several rows would take a component out of service
+func awaitGuests(t *testing.T) {
 	for _, g := range guests {
 		eventually(t, g.name+" is up", func() (bool, any) {
 			err := g.write(t.Context(), 1)
 			return err == nil, err
 		})
 	}
+}
+
+// arrange makes the pool healthy, with win on the first host. Unless any placement will do, db is there too, and lin on the second.
+func (s faultSite) arrange(t *testing.T, anyPlacement bool) (first, second *server) {
+	s.awaitStatus(t, "the pool has quorum", func(p poolStatus) bool { return p.Majority })
+	s.holdfast(t, "clear --when-ready") // or the faults of several rows would take a component out of service
 	status := s.awaitHealth(t)
 	first, second = s.a, s.b
 	if status.vm(win).RunsOn == second.name {
@@ -114,7 +118,7 @@ func (s faultSite) arrange(t *testing.T) (first, second *server) {
 		if g == lin {
 			host = second
 		}
-		if status.vm(g).RunsOn != host.name {
+		if !anyPlacement && status.vm(g).RunsOn != host.name {
 			s.migrate(t, g, host)
 		}
 		if status.vm(g).Level != g.level {
@@ -144,4 +148,6 @@ func (s faultSite) recoverFromFailedRow(t *testing.T) {
 	}
 	s.a.cutPower(t)
 	s.b.cutPower(t)
+	s.switchOn(t)
+	awaitGuests(t)
 }

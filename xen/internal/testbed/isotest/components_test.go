@@ -9,35 +9,38 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
+type componentFault struct {
+	name         string
+	run          func(*trial)
+	anyPlacement bool // it takes the guests where the previous row has left them, which saves their migration
+}
+
 // componentFaults are the rows of the matrix. Each host is a primary and a secondary, so one fault tests both roles.
-var componentFaults = []struct {
-	name string
-	run  func(*trial)
-}{
-	{"write-cache-is-off", writeCacheIsOff},
-	{"uplink-fails", uplinkFails},
-	{"uplink-hangs", uplinkHangs},
-	{"uplink-only-receives", uplinkOnlyReceives},
-	{"uplink-vanishes", uplinkVanishes},
-	{"vlan-missing-on-secondary", vlanMissingOnSecondary},
-	{"vlan-missing-on-primary", vlanMissingOnPrimary},
-	{"switch-restarts", switchRestarts},
-	{"guest-port-is-detached", guestPortIsDetached},
-	{"networking-restarts", networkingRestarts},
-	{"link-fails", linkFails},
-	{"links-hang", linksHang},
-	{"link-vanishes", linkVanishes},
-	{"management-hangs", managementHangs},
-	{"xenstore-hangs-on-secondary", xenstoreHangsOnSecondary},
-	{"xenstore-hangs-on-primary", xenstoreHangsOnPrimary},
-	{"toolstack-fails", toolstackFails},
-	{"device-models-exit", deviceModelsExit},
-	{"copies-disk-and-device-model-hang", copiesDiskAndDeviceModelHang},
-	{"copies-disk-fails", copiesDiskFails},
-	{"copies-disk-vanishes", copiesDiskVanishes},
-	{"system-disk-hangs", systemDiskHangs},
-	{"faults-around-reboots", faultsAroundReboots},
-	{"power-cut", powerCut},
+var componentFaults = []componentFault{
+	{name: "write-cache-is-off", run: writeCacheIsOff},
+	{name: "uplink-fails", run: uplinkFails},
+	{name: "uplink-hangs", run: uplinkHangs},
+	{name: "uplink-only-receives", run: uplinkOnlyReceives},
+	{name: "uplink-vanishes", run: uplinkVanishes},
+	{name: "vlan-missing-on-secondary", run: vlanMissingOnSecondary},
+	{name: "vlan-missing-on-primary", run: vlanMissingOnPrimary},
+	{name: "switch-restarts", run: switchRestarts},
+	{name: "guest-port-is-detached", run: guestPortIsDetached},
+	{name: "networking-restarts", run: networkingRestarts},
+	{name: "link-fails", run: linkFails},
+	{name: "links-hang", run: linksHang},
+	{name: "link-vanishes", run: linkVanishes},
+	{name: "management-hangs", run: managementHangs},
+	{name: "toolstack-fails", run: toolstackFails},
+	{name: "xenstore-hangs-on-secondary", run: xenstoreHangsOnSecondary},
+	{name: "xenstore-hangs-on-primary", run: xenstoreHangsOnPrimary},
+	{name: "device-models-exit", run: deviceModelsExit, anyPlacement: true},
+	{name: "copies-disk-and-device-model-hang", run: copiesDiskAndDeviceModelHang},
+	{name: "copies-disk-fails", run: copiesDiskFails},
+	{name: "copies-disk-vanishes", run: copiesDiskVanishes},
+	{name: "system-disk-hangs", run: systemDiskHangs},
+	{name: "faults-around-reboots", run: faultsAroundReboots},
+	{name: "power-cut", run: powerCut},
 }
 
 // TestComponentFaults breaks each component of two installed hosts from outside their daemons, while clients use three guests.
@@ -66,7 +69,7 @@ func TestComponentFaults(t *testing.T) {
 			if failed {
 				s.recoverFromFailedRow(t)
 			}
-			s.try(t, row.run)
+			s.try(t, row)
 		})
 	}
 }

@@ -24,15 +24,15 @@ type trial struct {
 }
 
 // try runs a row on a healthy pool under load. Unless the row says otherwise, no guest may reboot or lose a connection.
-func (s faultSite) try(t *testing.T, row func(*trial)) {
+func (s faultSite) try(t *testing.T, row componentFault) {
 	r := &trial{T: t, site: s, reboots: map[guest]int{}}
-	r.first, r.second = s.arrange(t)
+	r.first, r.second = s.arrange(t, row.anyPlacement)
 	r.began = time.Now()
 	defer r.undoFaults()
 	for _, g := range guests {
 		r.clients = append(r.clients, startClients(t, g))
 	}
-	row(r)
+	row.run(r)
 
 	var judges sync.WaitGroup
 	for _, c := range r.clients {
@@ -99,13 +99,10 @@ func (r *trial) bootWithout(host *server, features string, missing ...device) {
 // expectService waits until each guest has acknowledged a write that began after the call.
 func (r *trial) expectService() {
 	r.Helper()
-	begun := map[*clients]int64{}
-	for _, c := range r.clients {
-		begun[c] = c.writes.Load() + clientsPerGuest
-	}
+	called := time.Now()
 	eventually(r.T, "all guests serve", func() (bool, any) {
 		for _, c := range r.clients {
-			if c.writes.Load() <= begun[c] {
+			if c.lastWrite.Load().Before(called) {
 				return false, c.guest.name
 			}
 		}
@@ -124,6 +121,14 @@ func (r *trial) expectToDo(wanted toDo, hosts ...*server) {
 			return shown(status), status
 		})
 	}
+}
+
+// homes returns where a guest runs, and the other host.
+func (r *trial) homes(g guest) (primary, secondary *server) {
+	if r.site.status(r.T).vm(g).RunsOn == r.first.name {
+		return r.first, r.second
+	}
+	return r.second, r.first
 }
 
 func (r *trial) expectOn(host *server, g guest) {

@@ -74,22 +74,20 @@ func (g guest) write(ctx context.Context, value uint64) error {
 	return session.Write(ctx, fmt.Sprint(service.Keys-1), fmt.Sprint(value))
 }
 
-const clientsPerGuest = 2
-
 // clients use a guest from outside the pool, and record what they see.
 type clients struct {
 	workload.Registers
 	guest     guest
 	began     time.Time
 	recording *workload.Recording
-	writes    atomic.Int64 // that were acknowledged
+	lastWrite atomic.Pointer[time.Time] // when the one that was acknowledged last had begun
 }
 
 func startClients(t *testing.T, g guest) *clients {
 	c := &clients{guest: g, began: time.Now()}
 	var err error
 	c.recording, err = workload.Start(t.Context(), c, g.dial, workload.Load{
-		Object: g.name, Clients: clientsPerGuest, Keys: 4, Rate: 2,
+		Object: g.name, Clients: 2, Keys: 4, Rate: 2,
 		Timeout: reactionLimit, First: reactionLimit, Connect: time.Minute, Retry: time.Second,
 	})
 	require.NoError(t, err)
@@ -102,19 +100,20 @@ func (c *clients) Open(ctx context.Context, dial workload.Dial) (workload.Sessio
 	if err != nil {
 		return nil, err
 	}
-	return countedSession{session, session.(workload.Booted), &c.writes}, nil
+	return timedSession{session, session.(workload.Booted), &c.lastWrite}, nil
 }
 
-type countedSession struct {
+type timedSession struct {
 	workload.Session
 	workload.Booted
-	writes *atomic.Int64
+	lastWrite *atomic.Pointer[time.Time]
 }
 
-func (s countedSession) Write(ctx context.Context, key, value string) error {
+func (s timedSession) Write(ctx context.Context, key, value string) error {
+	began := time.Now()
 	err := s.Session.Write(ctx, key, value)
 	if err == nil {
-		s.writes.Add(1)
+		s.lastWrite.Store(&began)
 	}
 	return err
 }
