@@ -97,9 +97,13 @@ func copiesDiskVanishes(r *trial) {
 	r.repair()
 }
 
+// systemDiskHangs silences a daemon, which cannot store its state. So its guests fail over, and it returns with its disk.
 func systemDiskHangs(r *trial) {
 	r.hangDisk(r.first, systemDisk)
-	r.expectToDo(toDo{Code: systemDiskFailed, Member: r.first.name})
+	r.expectToDo(toDo{Code: "UNREACHABLE", Member: r.first.name})
+	r.expectOn(r.second, db)
+	r.expectOn(r.second, win)
+	r.reboots[win] = 1
 	r.expectService()
 	r.repair()
 }
