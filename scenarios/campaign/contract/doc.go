@@ -4,7 +4,7 @@
 //	                          ├─► happens in a weaker form (a power loss becomes a freeze, a long cut a short one)
 //	                          └─► does not happen
 //
-// docs/limits.md and docs/reference/edge-cases.md say what is not promised:
+// docs/limits.md says what is not promised:
 //
 //   - Memory of an ft VM is on two hosts, so it survives the loss of one of them at a time.
 //   - A block that changed silently is mended from the other copy, so that one must stay.

@@ -9,7 +9,7 @@ import (
 
 // This file has the steps that restore a host from an image of its system disk.
 
-// imageAge is how long a host has to run with quorum after its image was taken, for a restore to be detected. See docs/reference/edge-cases.md.
+// imageAge is how long a host has to run with quorum after its image was taken, for a restore to be detected. See docs/limits.md.
 const imageAge = 12 * time.Second
 
 // systemImage describes the image that package storage keeps.

@@ -86,7 +86,7 @@ func quotesInjectedError(item *v1.ToDo) bool {
 }
 
 // restoresPreventQuorum reports whether the voters that the to-dos name were restored from images. A single one is enough only together
-// with a reinstalled member: see docs/reference/edge-cases.md.
+// with a reinstalled member: see docs/limits.md.
 func (w *world) restoresPreventQuorum(s *v1.StatusResponse) bool {
 	named, reinstalled := 0, false
 	for _, m := range w.machines {

@@ -1,4 +1,4 @@
-// Package ftbench measures the checkpoint pipeline without Xen. "make ft-bench" runs it, and docs/performance.md has the method.
+// Package ftbench measures the checkpoint pipeline without Xen. "make ft-bench" runs it, and README.md has the method.
 //
 //	benchmark ──► process a: daemon, guests, clients ══ TLS on loopback ══► process b: daemon, twins
 //	          ──► process w: the witness
