@@ -106,6 +106,7 @@ func systemDiskHangs(r *trial) {
 	r.reboots[win] = 1
 	r.expectService()
 	r.repair()
+	r.first.run(r.T, "journalctl --boot --unit holdfastd --output cat | grep 'msg=unwritable'")
 }
 
 // faultsAroundReboots has the faults that only a reboot repairs, and those that are present at boot.
