@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// reactionLimit is how long a pool may take to react to a fault or a repair.
-const reactionLimit = 7 * time.Minute
+// reactionLimit is how long a pool may take to react to a fault or a repair. An emulated guest can need seven minutes to boot.
+const reactionLimit = 12 * time.Minute
 
 // eventually waits until a condition holds. If it never does, the test fails with what the condition saw last.
 func eventually(t *testing.T, what string, condition func() (holds bool, saw any)) {
