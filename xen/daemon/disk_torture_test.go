@@ -149,7 +149,7 @@ func TestDiskTorture(t *testing.T) {
 	for _, l := range loads {
 		l.find = func() string {
 			for _, m := range []*daemontest.Member{p.A, p.B, p.W} {
-				if s := m.Status(); s != nil && len(s.Vms) == 1 && s.Majority {
+				if s := m.StatusWithin(time.Second); s != nil && len(s.Vms) == 1 && s.Majority {
 					where(s)
 					return runsOn.Load().Disk(l.name)
 				}

@@ -318,6 +318,7 @@ func testStrayedGuest(t *testing.T) {
 	}
 	p.A.Await(redundant)
 	require.Never(t, func() bool { return p.A.Status() == nil }, time.Second, 100*time.Millisecond, "it uses its own device rightly")
+	require.NotNil(t, p.A.Status())
 }
 
 func (*notedWay) Prepare() error { return nil }

@@ -35,7 +35,7 @@ func loseDiskForCopies(t *testing.T, level, name string) {
 	p.A.ProtectDisk("db", level, 1<<20)
 	defer func() {
 		if t.Failed() {
-			t.Log(host.Status().ToDo)
+			t.Log(host.Status().GetToDo())
 		}
 	}()
 	awaitRedundant := func() {

@@ -479,9 +479,12 @@ func output() io.Writer {
 // Name returns the member's name.
 func (m *Member) Name() string { return m.identity.Name }
 
-// Status returns what the member says of the pool, nil if it does not answer at once.
-func (m *Member) Status() *v1.StatusResponse {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+// Status returns what the member says of the pool, nil if it does not answer. A healthy member may itself wait seconds for the others.
+func (m *Member) Status() *v1.StatusResponse { return m.StatusWithin(10 * time.Second) }
+
+// StatusWithin is like Status, for a member that may be paused.
+func (m *Member) StatusWithin(limit time.Duration) *v1.StatusResponse {
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
 	r, err := Client(m.Socket).Status(ctx, connect.NewRequest(&v1.StatusRequest{}))
 	if err != nil {
