@@ -75,6 +75,14 @@ const cableToSwitch = `
 cable() { ip -n hf-pswitch link add to-$1 up type veth peer name eth0 netns hf-p$1; ip -n hf-p$1 link set eth0 up; }
 `
 
+// dropAtSwitch has a port lose frames and keep its carrier. The switch needs a device called void.
+func dropAtSwitch(t *testing.T, host, directions string) (undo func()) {
+	spaces.Sh(t, fmt.Sprintf(`tc -n hf-pswitch qdisc add dev to-%s clsact
+for d in %s; do tc -n hf-pswitch filter add dev to-%[1]s $d protocol all u32 match u32 0 0 action mirred egress redirect dev void; done`,
+		host, directions))
+	return func() { spaces.Sh(t, "tc -n hf-pswitch qdisc del dev to-"+host+" clsact") }
+}
+
 // speak has the client broadcast an ARP request.
 func speak(client func(func())) { client(func() { pings("10.9.30.99") }) }
 
@@ -105,11 +113,9 @@ ip -n hf-pclient address add 10.9.30.2/24 dev eth0`)
 	require.Equal(t, []bool{true, false}, shared)
 
 	drop := func(host, directions string) (repair func()) {
-		spaces.Sh(t, fmt.Sprintf(`tc -n hf-pswitch qdisc add dev to-%s clsact
-for d in %s; do tc -n hf-pswitch filter add dev to-%[1]s $d protocol all u32 match u32 0 0 action mirred egress redirect dev void; done`,
-			host, directions))
+		undo := dropAtSwitch(t, host, directions)
 		return func() {
-			spaces.Sh(t, "tc -n hf-pswitch qdisc del dev to-"+host+" clsact")
+			undo()
 			p.await(netprobe.Works, "after the repair")
 			require.Empty(t, slices.Concat(p.a.Findings(), p.b.Findings()))
 		}

@@ -15,11 +15,13 @@ func (p *Prober) View(to model.NodeID) (view *View, delivered func()) {
 		}
 		v := NetworkView{
 			ID: n.ID, NICs: n.NICs, Since: p.round, Trouble: n.trouble, Neighbours: slices.Clone(n.neighbours), Evidence: p.evidence(n, to),
+			Members: n.Members,
 		}
 		if path := n.paths[to]; path != nil {
 			v.Hears = path.hears()
 			if path.partner {
 				v.Since, v.Verdict = path.since, path.verdict
+				v.Unheard = path.silent(path.theirs.Members)
 			}
 		}
 		view.Networks = append(view.Networks, v)

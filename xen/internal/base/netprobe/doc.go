@@ -15,7 +15,7 @@
 // also decides faults in one direction. See judge for the rules.
 //
 // A probe is lost only when its sender has said that it was sent. A host that is busy, restarts or runs an earlier release therefore
-// loses none, and no clocks are compared.
+// loses none, and no clocks are compared. The members of a bond have a check of their own, which only reports: see BondMember.
 //
 // A probe is an Ethernet frame of type 0x88b5 with "HFP1", the sender's number in one byte, its round in eight bytes (big-endian), and an
 // HMAC-SHA256 of the frame so far and of the sender's NetworkID. The key is in the sender's View.

@@ -38,6 +38,9 @@ type receiver struct {
 	waiting int // since the reception was good
 
 	overrun bool // since the last view
+
+	// memberMissed counts the rounds that have arrived since the last probe from or to a BondMember.
+	memberMissed map[MAC]int
 }
 
 // accept takes an authentic probe.

@@ -154,7 +154,8 @@ func (p *Prober) followNetworks() {
 		if n == nil || (n.Err == nil) != (now.Err == nil) {
 			n = &network{}
 		}
-		if partners != n.partners || now.Uplinked != n.Uplinked || !slices.Equal(now.NICs, n.NICs) {
+		rewired := now.Uplinked != n.Uplinked || !slices.Equal(now.Members, n.Members)
+		if partners != n.partners || rewired || !slices.Equal(now.NICs, n.NICs) {
 			tell |= partners | n.partners
 		}
 		for former := range (n.partners &^ partners).All() {
@@ -206,6 +207,9 @@ func (p *Prober) accept(n *network, frame []byte) {
 	if path == nil || !authentic(frame, peer.key, path.theirs.ID) {
 		return
 	}
+	if path.partner && path.countMembers(n.Members, probe, MAC(frame)) {
+		peer.news++
+	}
 	before := path.reception
 	path.accept(probe)
 	if path.partner && path.reception == Good && before != Good {
@@ -248,11 +252,16 @@ func (p *Prober) send(n *network) {
 	}
 	broadcast := p.round <= n.broadcastUntil
 	for _, path := range n.eachPath {
+		if !path.partner {
+			continue
+		}
+		for _, m := range path.theirs.Members {
+			sendTo(m.Address)
+		}
 		switch {
-		case !path.partner:
 		case path.newest == 0:
 			broadcast = true
-		default:
+		case len(path.theirs.Members) == 0:
 			sendTo(path.address)
 		}
 	}

@@ -28,6 +28,9 @@ type NetworkView struct {
 	Neighbours []Neighbour `json:"neighbours,omitempty"`
 	Evidence   Evidence    `json:"evidence"`
 	Verdict    Verdict     `json:"verdict,omitempty"`
+	// Members are those of its own bond, and Unheard those of the other host's whose probes do not arrive.
+	Members []BondMember `json:"members,omitempty"`
+	Unheard []BondMember `json:"unheard,omitempty"`
 }
 
 // Evidence is what one partner knows of a network.

@@ -65,6 +65,8 @@ type Network struct {
 	GuestMACs []MAC
 	// Uplinked says that a port leads out of the host. A network without one on both partners is meant only for guests.
 	Uplinked bool
+	// Members is empty unless the traffic is balanced among several of them.
+	Members []BondMember
 	// SharesManagement says that the management network uses the same physical NIC, perhaps in another VLAN.
 	SharesManagement bool
 	// Err says why this host cannot probe it.

@@ -21,7 +21,10 @@ type port struct {
 	mode       string // vlan_mode; empty: access with a tag, and trunk without
 	fake       bool   // it stands for a VLAN of its bridge under a name of its own, as XenServer's networks do
 	interfaces []iface
-	activeMAC  string // see Exit
+
+	// See Exit.
+	activeMAC           string
+	balancedWithoutLACP bool
 }
 
 type iface struct {

@@ -11,6 +11,8 @@ type Exit struct {
 	// ActiveMAC is the address of the only member that an active-backup bond uses. It is empty for other ports.
 	ActiveMAC string
 	Tag       int // that the frames have there; 0: none
+	// BalancedWithoutLACP says that a bond uses each member that has a carrier.
+	BalancedWithoutLACP bool
 }
 
 // Exits returns those of a VLAN of a bridge, also behind patch ports. VLAN 0 is that of untagged frames on a trunk.
@@ -22,7 +24,7 @@ func (c *Config) exits(bridge string, vlan int, passed []string) (all []Exit) {
 		if p.bridge != bridge || !p.carries(vlan) {
 			continue
 		}
-		exit := Exit{ActiveMAC: p.activeMAC, Tag: p.egressTag(vlan)}
+		exit := Exit{ActiveMAC: p.activeMAC, Tag: p.egressTag(vlan), BalancedWithoutLACP: p.balancedWithoutLACP}
 		for _, i := range p.interfaces {
 			switch i.kind {
 			case "", "system":

@@ -14,7 +14,7 @@ import (
 func Read() (*Config, error) {
 	out, err := run("ovs-vsctl", "--format=json", "--data=json",
 		"--", "--columns=_uuid,name,type,options,ofport,external_ids", "list", "Interface",
-		"--", "--columns=_uuid,tag,trunks,vlan_mode,fake_bridge,interfaces,bond_mode,bond_active_slave", "list", "Port",
+		"--", "--columns=_uuid,tag,trunks,vlan_mode,fake_bridge,interfaces,bond_mode,bond_active_slave,lacp", "list", "Port",
 		"--", "--columns=name,datapath_type,ports", "list", "Bridge",
 		"--", "--columns=other_config", "list", "Open_vSwitch")
 	if errors.Is(err, exec.ErrNotFound) {
@@ -47,11 +47,13 @@ func parse(text []byte) (*Config, error) {
 		var id uuid
 		var p port
 		var tag, trunks set[int]
-		var mode, bondMode, active set[string]
+		var mode, bondMode, active, lacp set[string]
 		var members set[uuid]
-		d.scan(row, &id, &tag, &trunks, &mode, &p.fake, &members, &bondMode, &active)
+		d.scan(row, &id, &tag, &trunks, &mode, &p.fake, &members, &bondMode, &active, &lacp)
 		if bondMode.or("active-backup") == "active-backup" {
 			p.activeMAC = active.or("")
+		} else {
+			p.balancedWithoutLACP = lacp.or("off") == "off"
 		}
 		p.tag, p.trunks, p.mode = tag.or(NoTag), slices.Sorted(slices.Values(trunks)), mode.or("")
 		for _, member := range members {

@@ -4,7 +4,7 @@ import "testing"
 
 func FuzzParse(f *testing.F) {
 	f.Add(`{"data":[[["uuid","i"],"to0","patch",["map",[["peer","to0"]]],["set",[]],["map",[]]]]}
-{"data":[[["uuid","p"],30,["set",[1,2]],"trunk",true,["uuid","i"],["set",[]],["set",[]]]]}
+{"data":[[["uuid","p"],30,["set",[1,2]],"trunk",true,["uuid","i"],["set",[]],["set",[]],["set",[]]]]}
 {"data":[["sw0","",["set",[["uuid","p"]]]]]}
 {"data":[[["map",[["hw-offload","true"]]]]]}`, "to0.5:6")
 	f.Fuzz(func(t *testing.T, tables, bridge string) {

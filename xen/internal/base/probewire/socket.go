@@ -89,6 +89,14 @@ func openSocket(device int, program []unix.SockFilter, bufferBytes int) (socket,
 
 func (s socket) close() { _ = unix.Close(int(s)) }
 
+// listenTo has the NIC accept one more address while the socket is open. A bond need not make all of its members promiscuous.
+func (s socket) listenTo(device int, address netprobe.MAC) {
+	request := unix.PacketMreq{Ifindex: int32(device), Type: unix.PACKET_MR_UNICAST, Alen: uint16(len(address))}
+	copy(request.Address[:], address[:])
+	// If that fails, the member is reported for its lost probes.
+	_ = unix.SetsockoptPacketMreq(int(s), unix.SOL_PACKET, unix.PACKET_ADD_MEMBERSHIP, &request)
+}
+
 // bound reports whether the socket still has its device. One that left the namespace and came back may have the same index.
 func (s socket) bound() bool {
 	address, _ := unix.Getsockname(int(s))

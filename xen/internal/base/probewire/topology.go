@@ -1,14 +1,12 @@
 package probewire
 
 import (
-	"crypto/sha256"
 	"errors"
 	"net/netip"
 	"slices"
 	"sync"
 
 	"github.com/vishvananda/netlink"
-	"golang.org/x/sys/unix"
 
 	"holdfast/xen/internal/base/netprobe"
 	"holdfast/xen/internal/base/openvswitch"
@@ -48,6 +46,10 @@ func (t *topology) find(matches func(*netlink.LinkAttrs) bool) netlink.Link {
 
 func (t *topology) named(name string) netlink.Link {
 	return t.find(func(a *netlink.LinkAttrs) bool { return a.Name == name })
+}
+
+func (t *topology) numbered(index int) netlink.Link {
+	return t.find(func(a *netlink.LinkAttrs) bool { return a.Index == index })
 }
 
 // segment is one of the networks of a NIC.
@@ -114,6 +116,11 @@ type uplink struct {
 	lane
 	source  netprobe.MAC
 	standby bool // the bridge does not use it at present
+
+	// These are set for a member of a bond, whose source is a memberAddress.
+	bond       string // tells that bond from the host's others
+	memberName string // while it is a netprobe.BondMember
+	givenUp    bool   // the bond sends nothing through it
 }
 
 // leadsOut reports whether other hosts may be behind a port. A dummy device only keeps a bridge for guests up.
@@ -142,7 +149,7 @@ func (t *topology) uplinks(id netprobe.NetworkID) (all []uplink) {
 				u.tag = m.ID
 			}
 		}
-		all = append(all, u)
+		all = append(all, t.splitBond(u)...)
 	}
 	return all
 }
@@ -152,7 +159,7 @@ func (t *topology) switchUplinks(id netprobe.NetworkID) (all []uplink) {
 	for _, exit := range config.Exits(id.Bridge, int(id.VLAN)) {
 		// The configuration may be older than a failover of the bond, but the carrier is not.
 		active := t.find(func(a *netlink.LinkAttrs) bool {
-			return slices.Contains(exit.Devices, a.Name) && a.HardwareAddr.String() == exit.ActiveMAC && a.RawFlags&unix.IFF_LOWER_UP != 0
+			return slices.Contains(exit.Devices, a.Name) && a.HardwareAddr.String() == exit.ActiveMAC && hasCarrier(a)
 		})
 		for _, name := range exit.Devices {
 			link := t.named(name)
@@ -162,20 +169,15 @@ func (t *topology) switchUplinks(id netprobe.NetworkID) (all []uplink) {
 			a := link.Attrs()
 			u := uplink{lane: lane{a.Index, uint16(exit.Tag)}, source: netprobe.MAC(a.HardwareAddr), standby: active != nil && link != active}
 			if len(exit.Devices) > 1 {
-				u.source = memberAddress(u.source)
+				u.source, u.bond = memberAddress(a.HardwareAddr), exit.Devices[0]
 			}
-			all = append(all, u)
+			if exit.BalancedWithoutLACP && hasCarrier(a) {
+				u.memberName = name
+			}
+			all = append(all, t.splitBond(u)...)
 		}
 	}
 	return all
-}
-
-// memberAddress returns a locally administered address for the probes of a bond's member. The bridge may have taken the member's own,
-// and use it on another member, so that the switch would see it flap between two ports.
-func memberAddress(own netprobe.MAC) netprobe.MAC {
-	sum := sha256.Sum256(own[:])
-	sum[0] = 0x02
-	return netprobe.MAC(sum[:])
 }
 
 func (t *topology) sharesManagement(uplinks []uplink) bool {
@@ -187,7 +189,7 @@ func (t *topology) sharesManagement(uplinks []uplink) bool {
 
 // below appends a device to a list, and all through which its frames may leave the host.
 func (t *topology) below(device int, list []int) []int {
-	link := t.find(func(a *netlink.LinkAttrs) bool { return a.Index == device })
+	link := t.numbered(device)
 	if link == nil || slices.Contains(list, device) {
 		return list
 	}

@@ -110,7 +110,7 @@ func (w *Wire) resolve(t *topology) {
 				uplinks := t.uplinks(s.id)
 				i, w.uplinks[s.id] = len(w.networks), uplinks
 				w.networks = append(w.networks, netprobe.Network{
-					ID: s.id, Uplinked: len(uplinks) > 0, SharesManagement: t.sharesManagement(uplinks), Err: s.err,
+					ID: s.id, Uplinked: len(uplinks) > 0, Members: bondMembers(uplinks), SharesManagement: t.sharesManagement(uplinks), Err: s.err,
 				})
 			}
 			n := &w.networks[i]
@@ -138,6 +138,10 @@ func (w *Wire) openTaps() {
 				w.taps[u.device] = opened
 			} else {
 				w.networks[i].Err = fmt.Errorf("listen on the uplink: %w", err)
+				continue
+			}
+			if u.bond != "" {
+				w.taps[u.device].probes.listenTo(u.device, u.source)
 			}
 		}
 	}
@@ -149,7 +153,7 @@ func (w *Wire) openTaps() {
 // Send implements netprobe.Wire.
 func (w *Wire) Send(id netprobe.NetworkID, build func(source netprobe.MAC) []byte) {
 	for _, u := range w.uplinks[id] {
-		if t, open := w.taps[u.device]; open && !u.standby {
+		if t, open := w.taps[u.device]; open && !u.standby && !u.givenUp {
 			t.probes.send(build(u.source), u.tag)
 		}
 	}
