@@ -78,9 +78,11 @@ func guestPortIsDetached(r *trial) {
 	r.repair()
 }
 
+// networkingRestarts spares link a2. An emulated restart takes a minute, and a host that is isolated for so long rightly loses its guests.
 func networkingRestarts(r *trial) {
 	for _, host := range []*server{r.first, r.second} {
-		host.run(r.T, "systemctl restart networking")
+		host.run(r.T, "echo EXCLUDE_INTERFACES=$(ip -br address show to 10.77.2.0/24 | cut -d' ' -f1) >/etc/default/networking\n"+
+			"systemctl restart networking")
 		r.repair()
 	}
 }

@@ -12,8 +12,15 @@ import (
 type componentFault struct {
 	name         string
 	run          func(*trial)
-	anyPlacement bool // it takes the guests where the previous row has left them, which saves their migration
+	anyPlacement bool    // it takes the guests where the previous row has left them, which saves their migration
+	rate         float64 // if it is not fullRate
 }
+
+// These are the clients' requests per second. The full rate saturates an emulated host, so that a boot or resync takes many minutes.
+const (
+	fullRate = 2
+	lowRate  = 0.3
+)
 
 // componentFaults are the rows of the matrix. Each host is a primary and a secondary, so one fault tests both roles.
 var componentFaults = []componentFault{
@@ -33,13 +40,13 @@ var componentFaults = []componentFault{
 	{name: "management-hangs", run: managementHangs},
 	{name: "toolstack-fails", run: toolstackFails},
 	{name: "xenstore-hangs-on-secondary", run: xenstoreHangsOnSecondary},
-	{name: "xenstore-hangs-on-primary", run: xenstoreHangsOnPrimary},
-	{name: "device-models-exit", run: deviceModelsExit, anyPlacement: true},
+	{name: "xenstore-hangs-on-primary", run: xenstoreHangsOnPrimary, rate: lowRate},
+	{name: "device-models-exit", run: deviceModelsExit, rate: lowRate, anyPlacement: true},
 	{name: "copies-disk-and-device-model-hang", run: copiesDiskAndDeviceModelHang},
 	{name: "copies-disk-fails", run: copiesDiskFails},
-	{name: "copies-disk-vanishes", run: copiesDiskVanishes},
-	{name: "system-disk-hangs", run: systemDiskHangs},
-	{name: "faults-around-reboots", run: faultsAroundReboots},
+	{name: "copies-disk-vanishes", run: copiesDiskVanishes, rate: lowRate},
+	{name: "system-disk-hangs", run: systemDiskHangs, rate: lowRate},
+	{name: "faults-around-reboots", run: faultsAroundReboots, rate: lowRate},
 	{name: "power-cut", run: powerCut},
 }
 

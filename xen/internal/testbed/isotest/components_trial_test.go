@@ -1,6 +1,7 @@
 package isotest
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"slices"
@@ -30,7 +31,7 @@ func (s faultSite) try(t *testing.T, row componentFault) {
 	r.began = time.Now()
 	defer r.undoFaults()
 	for _, g := range guests {
-		r.clients = append(r.clients, startClients(t, g))
+		r.clients = append(r.clients, startClients(t, g, cmp.Or(row.rate, fullRate)))
 	}
 	row.run(r)
 

@@ -83,11 +83,11 @@ type clients struct {
 	lastWrite atomic.Pointer[time.Time] // when the one that was acknowledged last had begun
 }
 
-func startClients(t *testing.T, g guest) *clients {
+func startClients(t *testing.T, g guest, rate float64) *clients {
 	c := &clients{guest: g, began: time.Now()}
 	var err error
 	c.recording, err = workload.Start(t.Context(), c, g.dial, workload.Load{
-		Object: g.name, Clients: 2, Keys: 4, Rate: 2,
+		Object: g.name, Clients: 2, Keys: 4, Rate: rate,
 		Timeout: reactionLimit, First: reactionLimit, Connect: time.Minute, Retry: time.Second,
 	})
 	require.NoError(t, err)

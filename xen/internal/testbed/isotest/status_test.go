@@ -18,7 +18,7 @@ const reactionLimit = 12 * time.Minute
 // eventually waits until a condition holds. If it never does, the test fails with what the condition saw last.
 func eventually(t *testing.T, what string, condition func() (holds bool, saw any)) {
 	t.Helper()
-	for began := time.Now(); ; time.Sleep(2 * time.Second) {
+	for began := time.Now(); ; time.Sleep(2*time.Second + time.Since(began)/20) { // each status slows the emulated hosts down
 		holds, saw := condition()
 		if holds {
 			t.Logf("%s %s (%.0f s)", time.Now().Format(time.TimeOnly), what, time.Since(began).Seconds())
