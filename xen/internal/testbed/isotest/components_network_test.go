@@ -78,11 +78,13 @@ func guestPortIsDetached(r *trial) {
 	r.repair()
 }
 
-// networkingRestarts spares link a2. An emulated restart takes a minute, and a host that is isolated for so long rightly loses its guests.
+// networkingRestarts spares link a2. An emulated restart can keep all paths down for longer than the failure detection, and the guests
+// then rightly fail over.
 func networkingRestarts(r *trial) {
+	const spareLink = "echo EXCLUDE_INTERFACES=$(ip -br address show to 10.77.2.0/24 | cut -d' ' -f1) >>/etc/default/networking"
 	for _, host := range []*server{r.first, r.second} {
-		host.run(r.T, "echo EXCLUDE_INTERFACES=$(ip -br address show to 10.77.2.0/24 | cut -d' ' -f1) >/etc/default/networking\n"+
-			"systemctl restart networking")
+		r.onRepair(func() { host.run(r.T, "sed -i /^EXCLUDE_INTERFACES/d /etc/default/networking; sync") })
+		host.run(r.T, spareLink+"; systemctl restart networking")
 		r.repair()
 	}
 }
