@@ -26,7 +26,7 @@ type forwardedCommand struct {
 	progressAt  model.Time   // when the target last reported that the move is under way
 }
 
-// answerGrace is how long after the deadline, or after the last report of progress, the target's answer may take.
+// answerGrace is the least time that the target's answer may take after the deadline, or after the last report of progress.
 const answerGrace = 2 * time.Second
 
 var (
@@ -43,13 +43,15 @@ func (n *Node) stepForwarded(c *forwardedCommand) (lifecycle.State, obstacle) {
 	targetChanged := to != c.target || n.peers[c.target].incarnation != c.incarnation
 	// A forced start may lose data, so only an operator repeats it.
 	attemptEnded := targetChanged && c.order.Kind != model.OrderForceStart
+	// A pause that is too short to be a failure must not end the wait either.
+	grace := max(answerGrace, n.cfg.Timing.SuspectAfter)
 	switch {
 	case attemptEnded && n.tookEffect(c):
 		return lifecycle.Finished, none
 	case attemptEnded:
 		c.target, c.unanswered = model.NoNode, true
 		return n.forwardWhenReady(c)
-	case n.now >= max(c.Deadline, c.progressAt).Add(answerGrace):
+	case n.now >= max(c.Deadline, c.progressAt).Add(grace):
 		return lifecycle.Finished, unreported
 	}
 	n.sendOrder(c)

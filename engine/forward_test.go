@@ -59,3 +59,21 @@ func TestForwardedCommandEnds(t *testing.T) {
 		})
 	}
 }
+
+func TestForwardedMoveOutlastsAPauseOfItsHost(t *testing.T) {
+	n := leading(t)
+	n.cfg.Timing.SuspectAfter = 10 * time.Second
+	decide(n, pool.Command{Kind: pool.KindCreate, VM: 7, By: 2, Node: 2, Level: model.LevelHA, Homes: model.Nodes(2, 3)})
+	n.peers[2].incarnation, n.peers[2].protocol = 1, model.NewestProtocol()
+	n.order(&model.Order{Kind: model.OrderMigrate, VM: 7, ID: 1})
+	n.now = n.now.Add(model.OrderPatience)
+	n.receiveAnswer(&model.Message{From: 2, ID: 1, Seq: model.Seq(n.incarnation), Flags: model.FlagOn})
+
+	n.now = n.now.Add(9 * time.Second)
+	n.advanceOperations()
+	require.Empty(t, answers(n))
+
+	n.now = n.now.Add(time.Second)
+	n.advanceOperations()
+	require.Equal(t, map[uint64]model.Code{1: model.CodeOutcomeUnknown}, answers(n))
+}
