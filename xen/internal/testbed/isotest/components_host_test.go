@@ -97,33 +97,30 @@ func copiesDiskVanishes(r *trial) {
 	r.repair()
 }
 
-// hangSystemDisk silences the daemon of lin's primary, which cannot store its state. So lin fails over, and the host returns with its disk.
-func (r *trial) hangSystemDisk() {
-	unreachable := toDo{Code: "UNREACHABLE", Member: r.second.name}
-	r.hangDisk(r.second, systemDisk)
-	r.expectToDo(unreachable)
-	r.expectOn(r.first, lin)
-	r.reboots[lin] = 1
-	r.undoFaults()
-	r.site.awaitStatus(r.T, r.second.name+" is back, and has resynced a disk", func(p poolStatus) bool {
-		return !p.has(unreachable) && !p.has(toDo{Code: systemDiskFailed}) && p.vm(win).State == "REDUNDANT"
-	})
-	r.second.run(r.T, "journalctl --boot --unit holdfastd --output cat | grep 'msg=unwritable'")
-	r.site.holdfast(r.T, "clear --when-ready") // as between rows
+// systemDiskHangs silences a daemon, which cannot store its state. So its guests fail over, and it returns with its disk.
+func systemDiskHangs(r *trial) {
+	r.hangDisk(r.first, systemDisk)
+	r.expectToDo(toDo{Code: "UNREACHABLE", Member: r.first.name})
+	r.expectOn(r.second, db)
+	r.expectOn(r.second, win)
+	r.reboots[win] = 1
+	r.expectService()
+	r.repair()
+	r.first.run(r.T, "journalctl --boot --unit holdfastd --output cat | grep 'msg=unwritable'")
 }
 
-// faultsAroundReboots has the faults that cost a reboot of a guest or host, and those that are present at boot.
+// faultsAroundReboots has the faults that only a reboot repairs, and those that are present at boot.
 func faultsAroundReboots(r *trial) {
 	host := r.second
 	host.run(r.T, "kill -KILL $("+lin.findDeviceModel()+")")
 	r.expectToDo(toDo{Code: deviceModelFailed, VM: lin.name})
 	r.expectService() // through its PV drivers
 
-	r.hangSystemDisk()
 	host.breakDisk(r.T, systemDisk)
 	r.site.awaitStatus(r.T, "the system disk or its host counts as failed", func(p poolStatus) bool {
 		return p.has(toDo{Code: systemDiskFailed, Member: host.name}) || p.has(toDo{Code: "UNREACHABLE", Member: host.name})
 	})
+	r.reboots[lin] = 1
 	r.bootWithFewerFeatures(host)
 	r.bootWithMoreFeatures(host)
 }

@@ -18,7 +18,7 @@ type componentFault struct {
 
 // These are the clients' requests per second. The full rate saturates an emulated host, so that a boot or resync takes many minutes.
 const (
-	fullRate = 1
+	fullRate = 2
 	lowRate  = 0.3
 )
 
@@ -45,6 +45,7 @@ var componentFaults = []componentFault{
 	{name: "copies-disk-and-device-model-hang", run: copiesDiskAndDeviceModelHang},
 	{name: "copies-disk-fails", run: copiesDiskFails},
 	{name: "copies-disk-vanishes", run: copiesDiskVanishes, rate: lowRate},
+	{name: "system-disk-hangs", run: systemDiskHangs, rate: lowRate},
 	{name: "faults-around-reboots", run: faultsAroundReboots, rate: lowRate},
 	{name: "power-cut", run: powerCut},
 }

@@ -30,7 +30,7 @@ func (s faultSite) try(t *testing.T, row componentFault) {
 	r.first, r.second = s.arrange(t, row.anyPlacement)
 	r.began = time.Now()
 	defer r.undoFaults()
-	for _, g := range slices.Backward(guests) { // db is the slowest to start, above all under the others' load
+	for _, g := range guests {
 		r.clients = append(r.clients, startClients(t, g, cmp.Or(row.rate, fullRate)))
 	}
 	row.run(r)
