@@ -3,6 +3,7 @@ package detour
 import (
 	"os/exec"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -28,9 +29,11 @@ func TestProbesOnLinuxBond(t *testing.T) {
 	for _, mode := range []string{"balance-xor", "balance-alb"} {
 		t.Run(mode, func(t *testing.T) {
 			a := spaces.Host(t, "hf-pa")
-			if exec.Command("ip", "-n", "hf-pa", "link", "add", "name", "uplink", "type", "bond", "mode", mode, "miimon", "100").Run() != nil {
+			output, err := exec.Command("ip", "-n", "hf-pa", "link", "add", "name", "uplink", "type", "bond", "mode", mode, "miimon", "100").CombinedOutput()
+			if strings.Contains(string(output), "Unknown device type") {
 				t.Skip("this kernel has no bonds")
 			}
+			require.NoError(t, err, "%s", output)
 			b := cableForBond(t)
 			spaces.Sh(t, `for nic in eth0 eth1; do ip -n hf-pa link set $nic down; ip -n hf-pa link set $nic master uplink; done
 ip -n hf-pa link add name br0 up type bridge; ip -n hf-pa link set uplink up master br0`)
