@@ -24,6 +24,20 @@ func TestProbesOnOpenVSwitchBond(t *testing.T) {
 	startProbing(t, enter, b, probewire.NIC{Bridge: "br0"}).breakBondMembers()
 }
 
+// The switch chooses a member by the last bit of the source address, so all of b's usual probes take the same one.
+func TestProbesOnStaticLinkAggregation(t *testing.T) {
+	a := ovstest.Start(t, "hf-pa")
+	b := cableForBond(t)
+	a.AddBridge("br0")
+	a.Sh("ovs-vsctl add-bond br0 bond0 eth0 eth1 bond_mode=balance-slb")
+	spaces.Sh(t, `ip -n hf-pb link set eth0 address 02:00:00:00:00:02
+tc -n hf-pswitch qdisc add dev to-b clsact
+tc -n hf-pswitch filter add dev to-b ingress protocol all u32 match u8 0 1 at -3 action mirred egress redirect dev to-a
+tc -n hf-pswitch filter add dev to-b ingress protocol all u32 match u8 1 1 at -3 action mirred egress redirect dev to-a1`)
+	enter := func(do func()) { a.Do(func() error { do(); return nil }) }
+	startProbing(t, enter, b, probewire.NIC{Bridge: "br0"}).breakBondMembers()
+}
+
 func TestProbesOnLinuxBond(t *testing.T) {
 	spaces.Need(t)
 	for _, mode := range []string{"balance-xor", "balance-alb"} {
@@ -54,17 +68,11 @@ ip -n hf-pb link add name br0 up type bridge; ip -n hf-pb link set eth0 master b
 	return b
 }
 
-// unnamed stands for a member that only fails to receive.
-const unnamed = "some member"
-
 func (p *probingPair) breakBondMembers() {
 	p.await(netprobe.Works, "at first")
 	p.awaitFailedMembers("at first")
 	for _, directions := range []string{"ingress", "egress", "ingress egress"} {
 		for port, member := range map[string]string{"a": "eth0", "a1": "eth1"} {
-			if directions == "egress" {
-				member = unnamed
-			}
 			undo := dropAtSwitch(p.t, port, directions)
 			p.awaitFailedMembers(directions, member)
 			undo()
@@ -86,10 +94,7 @@ func (p *probingPair) awaitFailedMembers(why string, want ...string) {
 		require.False(p.t, p.a.Bypass() || p.b.Bypass(), why)
 		var failed []string
 		for _, f := range p.a.Findings() {
-			failed = append(failed, f.Unheard...)
-			if f.BondLoses && len(f.Unheard) == 0 {
-				failed = append(failed, unnamed)
-			}
+			failed = append(failed, f.SilentMembers...)
 		}
 		steady++
 		if !slices.Equal(want, failed) || len(p.b.Findings()) > 0 {

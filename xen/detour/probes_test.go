@@ -130,7 +130,7 @@ ip -n hf-pclient address add 10.9.30.2/24 dev eth0`)
 			return slices.Concat(netprobe.Broadcast[:], source[:], []byte{0x88, 0xb5, 47: 0})
 		})
 	}
-	overrun := p.a.wire.Receive(func(netprobe.NetworkID, []byte) {})
+	overrun := p.a.wire.Receive(func(netprobe.Arrival) {})
 	require.Equal(t, []netprobe.NetworkID{id}, overrun, "a full socket is not taken for lost probes")
 	for range 10 {
 		require.Equal(t, netprobe.Works, p.round())

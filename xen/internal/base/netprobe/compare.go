@@ -21,7 +21,7 @@ func (p *Prober) View(to model.NodeID) (view *View, delivered func()) {
 			v.Hears = path.hears()
 			if path.partner {
 				v.Since, v.Verdict = path.since, path.verdict
-				v.Unheard = path.silent(path.theirs.Members)
+				v.Unheard, v.Vary = path.silent(path.theirs.Members), path.vary
 			}
 		}
 		view.Networks = append(view.Networks, v)

@@ -17,8 +17,9 @@
 // A probe is lost only when its sender has said that it was sent. A host that is busy, restarts or runs an earlier release therefore
 // loses none, and no clocks are compared. The members of a bond have a check of their own, which only reports: see BondMember.
 //
-// A probe is an Ethernet frame of type 0x88b5 with "HFP1", the sender's number in one byte, its round in eight bytes (big-endian), and an
-// HMAC-SHA256 of the frame so far and of the sender's NetworkID. The key is in the sender's View.
+// A probe is an Ethernet frame of type 0x88b5 with "HFP1", the sender's number in one byte, its round in eight bytes (big-endian), the
+// address of its uplink, and the first 27 bytes of an HMAC-SHA256 of the frame so far and of the sender's NetworkID. The key is in the
+// sender's View.
 //
 // The package has no goroutine, clock or socket. A Wire carries the frames, and package netcheck does the rest.
 package netprobe

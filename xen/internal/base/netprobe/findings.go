@@ -8,14 +8,13 @@ import (
 
 // Finding is a network that is not known to work on this host. A partner that is cut off reports that itself.
 type Finding struct {
-	Network   NetworkID
-	VMs       []model.VMID  // in ascending order
-	Partners  model.NodeSet // with which probes do not pass
-	CutOff    bool          // the fault is this host's
-	NoUplink  bool
-	BondLoses bool     // some of the probes through this host's bond are lost
-	Unheard   []string // the members of that bond whose probes do not arrive
-	Err       error    // why it cannot be probed
+	Network       NetworkID
+	VMs           []model.VMID  // in ascending order
+	Partners      model.NodeSet // with which probes do not pass
+	CutOff        bool          // the fault is this host's
+	NoUplink      bool
+	SilentMembers []string // those of this host's bond through which probes do not pass both ways
+	Err           error    // why it cannot be probed
 }
 
 // Findings returns them in a stable order.
@@ -23,8 +22,8 @@ func (p *Prober) Findings() (all []Finding) {
 	for _, n := range p.networks {
 		cutOff := p.partnersWith(n, CutOff)
 		f := Finding{Network: n.ID, Partners: cutOff | p.partnersWith(n, Undecided), CutOff: cutOff != 0, NoUplink: !n.Uplinked, Err: n.Err}
-		f.BondLoses, f.Unheard = p.bondFault(n)
-		concernsAll := f.Err != nil || f.CutOff || f.BondLoses
+		f.SilentMembers = p.silentMembers(n)
+		concernsAll := f.Err != nil || f.CutOff || len(f.SilentMembers) > 0
 		for _, nic := range n.NICs {
 			if concernsAll || f.Partners.Has(p.pool.VMs[nic.VM].Partner) {
 				f.VMs = append(f.VMs, nic.VM)

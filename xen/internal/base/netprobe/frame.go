@@ -28,31 +28,37 @@ const (
 	probeHeader = "\x88\xb5HFP1"
 	senderAt    = typeAt + len(probeHeader)
 	roundAt     = senderAt + 1
-	signatureAt = roundAt + 8
-	probeEnd    = signatureAt + sha256.Size
+	uplinkAt    = roundAt + 8
+	signatureAt = uplinkAt + len(MAC{})
+	probeEnd    = frameSize // the signature is truncated to fit
 )
 
 // Key signs the probes of one incarnation of a daemon. Only members learn it.
 type Key [32]byte
 
 type probe struct {
-	source MAC
+	source MAC // of the uplink; the frame may come from a variant of it
 	sender model.NodeID
 	round  uint64
 }
 
 // encode returns the frame. Its signature covers the network, so a probe that leaks into another VLAN does not count there.
 func (p probe) encode(to MAC, key Key, id NetworkID) []byte {
-	frame := slices.Concat(to[:], p.source[:], []byte(probeHeader), []byte{byte(p.sender)})
+	return p.encodeFrom(p.source, to, key, id)
+}
+
+func (p probe) encodeFrom(from, to MAC, key Key, id NetworkID) []byte {
+	frame := slices.Concat(to[:], from[:], []byte(probeHeader), []byte{byte(p.sender)})
 	frame = binary.BigEndian.AppendUint64(frame, p.round)
-	return pad(append(frame, signature(frame, key, id)...))
+	frame = append(frame, p.source[:]...)
+	return append(frame, signature(frame, key, id)...)
 }
 
 func signature(frame []byte, key Key, id NetworkID) []byte {
 	h := hmac.New(sha256.New, key[:])
 	h.Write(frame[:signatureAt])
 	h.Write([]byte(id.String()))
-	return h.Sum(nil)
+	return h.Sum(nil)[:probeEnd-signatureAt]
 }
 
 // decodeProbe does not check the signature.
@@ -60,7 +66,7 @@ func decodeProbe(frame []byte) (p probe, valid bool) {
 	if len(frame) < probeEnd || string(frame[typeAt:senderAt]) != probeHeader {
 		return probe{}, false
 	}
-	return probe{MAC(frame[sourceAt:]), model.NodeID(frame[senderAt]), binary.BigEndian.Uint64(frame[roundAt:])}, true
+	return probe{MAC(frame[uplinkAt:]), model.NodeID(frame[senderAt]), binary.BigEndian.Uint64(frame[roundAt:])}, true
 }
 
 // authentic checks the signature of a frame that decodeProbe has accepted.

@@ -19,6 +19,9 @@ type path struct {
 	verdict Verdict
 	proven  bool // see Evidence
 	trouble bool // as of the last round
+	vary    bool // see NetworkView
+	// unreached counts this host's rounds since each of its BondMembers received a probe from the partner's usual address.
+	unreached map[MAC]int
 	receiver
 }
 
@@ -39,7 +42,7 @@ type receiver struct {
 
 	overrun bool // since the last view
 
-	// memberMissed counts the rounds that have arrived since the last probe from or to a BondMember.
+	// memberMissed counts the rounds that have arrived since the last probe through a BondMember.
 	memberMissed map[MAC]int
 }
 

@@ -96,9 +96,12 @@ func (p *Prober) Round(pool Pool) (plan Plan) {
 	p.followNetworks()
 	p.round++
 	for _, n := range p.networks {
-		for _, path := range n.eachPath {
+		for id, path := range n.eachPath {
 			path.missed++
 			path.waiting++
+			if p.expects(id, path) && path.followBond(n.Members) {
+				p.peers[id].news++
+			}
 		}
 	}
 	p.receive()
@@ -176,9 +179,9 @@ func (p *Prober) followNetworks() {
 }
 
 func (p *Prober) receive() {
-	overrun := p.wire.Receive(func(id NetworkID, frame []byte) {
-		if n := p.find(id); n != nil {
-			p.accept(n, frame)
+	overrun := p.wire.Receive(func(a Arrival) {
+		if n := p.find(a.Network); n != nil {
+			p.accept(n, a.Frame, a.Through)
 		}
 	})
 	for _, n := range p.networks {
@@ -190,7 +193,7 @@ func (p *Prober) receive() {
 	}
 }
 
-func (p *Prober) accept(n *network, frame []byte) {
+func (p *Prober) accept(n *network, frame []byte, through MAC) {
 	if from, answer, valid := decodeARP(frame); valid {
 		if answer && addressedTo(frame, n.sources) {
 			n.inquiry.answer(from.referee())
@@ -207,7 +210,7 @@ func (p *Prober) accept(n *network, frame []byte) {
 	if path == nil || !authentic(frame, peer.key, path.theirs.ID) {
 		return
 	}
-	if path.partner && path.countMembers(n.Members, probe, MAC(frame)) {
+	if path.partner && path.countMembers(n.Members, probe, through, MAC(frame[sourceAt:]) != probe.source) {
 		peer.news++
 	}
 	before := path.reception
@@ -257,6 +260,9 @@ func (p *Prober) send(n *network) {
 		}
 		for _, m := range path.theirs.Members {
 			sendTo(m.Address)
+		}
+		if path.theirs.Vary && len(path.theirs.Members) > 0 {
+			p.sendVaried(n, path.theirs.Members[0].Address)
 		}
 		switch {
 		case path.newest == 0:

@@ -31,6 +31,8 @@ type NetworkView struct {
 	// Members are those of its own bond, and Unheard those of the other host's whose probes do not arrive.
 	Members []BondMember `json:"members,omitempty"`
 	Unheard []BondMember `json:"unheard,omitempty"`
+	// Vary asks for probes from several source addresses, because the usual ones do not reach each of its Members.
+	Vary bool `json:"vary,omitempty"`
 }
 
 // Evidence is what one partner knows of a network.

@@ -24,8 +24,15 @@ type Wire interface {
 	Send(id NetworkID, build func(source MAC) []byte)
 	// Receive delivers the probes and ARP packets that have arrived, without their VLAN tags. It does not wait for more. It returns
 	// the networks on which this host had no room for some probes or answers.
-	Receive(deliver func(id NetworkID, frame []byte)) (overrun []NetworkID)
+	Receive(deliver func(Arrival)) (overrun []NetworkID)
 	Close()
+}
+
+// Arrival is a frame that a Wire has received.
+type Arrival struct {
+	Network NetworkID
+	Frame   []byte
+	Through MAC // the address of the BondMember that received it, if any
 }
 
 // Guest is a VM, with this host's names for its bridges.

@@ -180,14 +180,14 @@ func (h *host) Send(id NetworkID, build func(MAC) []byte) {
 	}
 }
 
-func (h *host) Receive(deliver func(NetworkID, []byte)) []NetworkID {
+func (h *host) Receive(deliver func(Arrival)) []NetworkID {
 	queue := h.queue
 	h.queue = nil
 	if h.flooded {
 		return []NetworkID{vlan10, vlan20}
 	}
 	for _, a := range queue {
-		deliver(NetworkID{h.attached[0].ID.Bridge, a.vlan}, a.frame)
+		deliver(Arrival{Network: NetworkID{h.attached[0].ID.Bridge, a.vlan}, Frame: a.frame})
 	}
 	return nil
 }

@@ -33,6 +33,11 @@ func balancesWithoutLACP(link netlink.Link) bool {
 	return false
 }
 
+func needsOrdinaryPorts(link netlink.Link) bool {
+	bond, is := link.(*netlink.Bond)
+	return is && (bond.Mode == netlink.BOND_MODE_BALANCE_TLB || bond.Mode == netlink.BOND_MODE_BALANCE_ALB)
+}
+
 // splitBond returns an uplink for each member, if the given one is a Linux bond that balances without LACP, or a VLAN of one.
 // Otherwise it returns that uplink.
 func (t *topology) splitBond(u uplink) (members []uplink) {
@@ -50,6 +55,7 @@ func (t *topology) splitBond(u uplink) (members []uplink) {
 			continue
 		}
 		m := uplink{lane: lane{a.Index, tag}, source: memberAddress(state.PermHardwareAddr), standby: u.standby, bond: bond.Attrs().Name}
+		m.ordinaryPort = needsOrdinaryPorts(bond)
 		if hasCarrier(a) && state.MiiStatus == netlink.BondLinkUp {
 			m.memberName = a.Name
 		} else {
@@ -71,7 +77,7 @@ func bondMembers(uplinks []uplink) (members []netprobe.BondMember) {
 		case u.bond != used[0].bond:
 			return nil // the partner may be behind this port instead
 		case u.memberName != "":
-			members = append(members, netprobe.BondMember{Name: u.memberName, Address: u.source})
+			members = append(members, netprobe.BondMember{Name: u.memberName, Address: u.source, MayBeAggregated: !u.ordinaryPort})
 		}
 	}
 	if len(members) < 2 {

@@ -118,9 +118,10 @@ type uplink struct {
 	standby bool // the bridge does not use it at present
 
 	// These are set for a member of a bond, whose source is a memberAddress.
-	bond       string // tells that bond from the host's others
-	memberName string // while it is a netprobe.BondMember
-	givenUp    bool   // the bond sends nothing through it
+	bond         string // tells that bond from the host's others
+	memberName   string // while it is a netprobe.BondMember
+	ordinaryPort bool   // the mode of its bond rules out a link aggregation
+	givenUp      bool   // the bond sends nothing through it
 }
 
 // leadsOut reports whether other hosts may be behind a port. A dummy device only keeps a bridge for guests up.

@@ -48,8 +48,8 @@ type Wire struct {
 	failures int // to read the topology, in a row
 	networks []netprobe.Network
 	uplinks  map[netprobe.NetworkID][]uplink
-	arrivals map[lane][]netprobe.NetworkID
-	taps     map[int]tap // by the index of the device
+	arrivals map[lane][]netprobe.Arrival // without frames
+	taps     map[int]tap                 // by the index of the device
 }
 
 type guestNIC struct {
@@ -122,11 +122,11 @@ func (w *Wire) resolve(t *topology) {
 
 func (w *Wire) openTaps() {
 	unused := w.taps
-	w.taps, w.arrivals = map[int]tap{}, map[lane][]netprobe.NetworkID{}
+	w.taps, w.arrivals = map[int]tap{}, map[lane][]netprobe.Arrival{}
 	for i, n := range w.networks {
 		for _, u := range w.uplinks[n.ID] {
 			if !u.standby {
-				w.arrivals[u.lane] = append(w.arrivals[u.lane], n.ID)
+				w.arrivals[u.lane] = append(w.arrivals[u.lane], netprobe.Arrival{Network: n.ID, Through: u.source})
 			}
 			if _, open := w.taps[u.device]; open {
 				continue
@@ -160,20 +160,24 @@ func (w *Wire) Send(id netprobe.NetworkID, build func(source netprobe.MAC) []byt
 }
 
 // Receive implements netprobe.Wire.
-func (w *Wire) Receive(deliver func(netprobe.NetworkID, []byte)) (overrun []netprobe.NetworkID) {
+func (w *Wire) Receive(deliver func(netprobe.Arrival)) (overrun []netprobe.NetworkID) {
 	for device, t := range w.taps {
 		dispatch := func(frame []byte, tag uint16) {
-			for _, id := range w.arrivals[lane{device, tag}] {
-				deliver(id, frame)
+			for _, arrival := range w.arrivals[lane{device, tag}] {
+				arrival.Frame = frame
+				deliver(arrival)
 			}
 		}
 		t.arp.drain(dispatch)
 		if count := t.probes.drain(dispatch); count <= fewFrames || !t.probes.overrun() {
 			continue
 		}
-		for l, networks := range w.arrivals {
-			if l.device == device {
-				overrun = append(overrun, networks...)
+		for l, arrivals := range w.arrivals {
+			if l.device != device {
+				continue
+			}
+			for _, arrival := range arrivals {
+				overrun = append(overrun, arrival.Network)
 			}
 		}
 	}

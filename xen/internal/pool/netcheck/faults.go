@@ -30,12 +30,10 @@ func describe(f netprobe.Finding, name func(model.NodeID) string) health.Fault {
 	case f.CutOff:
 		fault.Cause = fmt.Sprintf("it has a carrier, but exchanges no probes with %s and reaches no other machine", partners)
 		fault.Advice = "Check the NIC, its switch port and that port's VLANs."
-	case f.BondLoses && f.Partners.Empty():
-		fault.Cause = "some of the probes to its bond are lost"
-		if len(f.Unheard) > 0 {
-			fault.Cause = "the probes from " + events.List(f.Unheard) + " in its bond are lost"
-		}
-		fault.Advice = "Check the bond's NICs, their switch ports and those ports' VLANs."
+	case len(f.SilentMembers) > 0 && f.Partners.Empty():
+		fault.Cause = "probes do not pass both ways through " + events.List(f.SilentMembers) + " in its bond"
+		fault.Advice = "Check the bond's NICs, their switch ports and those ports' VLANs. " +
+			"A switch that aggregates the ports without LACP must include the source MAC address in its hash."
 	default:
 		fault.Cause = fmt.Sprintf("probes to or from %s are lost, and no other machine shows which side is at fault", partners)
 		fault.Advice = "Check the switch ports of both hosts, and their VLANs." + exempt

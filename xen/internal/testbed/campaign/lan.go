@@ -153,7 +153,7 @@ func (p *probeWire) Send(_ netprobe.NetworkID, build func(netprobe.MAC) []byte) 
 	})
 }
 
-func (p *probeWire) Receive(deliver func(netprobe.NetworkID, []byte)) (overrun []netprobe.NetworkID) {
+func (p *probeWire) Receive(deliver func(netprobe.Arrival)) (overrun []netprobe.NetworkID) {
 	var frames [][]byte
 	_ = p.call(func() error { // a killed process receives nothing
 		p.m.receiveFrame(routerAnnouncement)
@@ -161,7 +161,7 @@ func (p *probeWire) Receive(deliver func(netprobe.NetworkID, []byte)) (overrun [
 		return nil
 	})
 	for _, frame := range frames {
-		deliver(guestBridge, frame)
+		deliver(netprobe.Arrival{Network: guestBridge, Frame: frame})
 	}
 	return nil
 }

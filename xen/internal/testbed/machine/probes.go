@@ -80,7 +80,7 @@ func (w *wire) Send(_ netprobe.NetworkID, build func(netprobe.MAC) []byte) {
 	})
 }
 
-func (w *wire) Receive(deliver func(netprobe.NetworkID, []byte)) []netprobe.NetworkID {
+func (w *wire) Receive(deliver func(netprobe.Arrival)) []netprobe.NetworkID {
 	socket, _ := query(w.p, func() (taken packetSocket) { // a killed process receives nothing
 		if !w.p.m.lan.noRouter {
 			w.p.m.receiveFrame(routerAnnouncement)
@@ -89,7 +89,7 @@ func (w *wire) Receive(deliver func(netprobe.NetworkID, []byte)) []netprobe.Netw
 		return taken
 	})
 	for _, frame := range socket.frames {
-		deliver(bridge, frame)
+		deliver(netprobe.Arrival{Network: bridge, Frame: frame})
 	}
 	if socket.overrun {
 		return []netprobe.NetworkID{bridge}
