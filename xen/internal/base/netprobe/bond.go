@@ -38,11 +38,8 @@ func (p *path) countMembers(own []BondMember, probe probe, through MAC, varied b
 	}
 	before := p.silent(p.theirs.Members)
 	if probe.round > p.newest {
-		missed := map[MAC]int{}
-		for _, m := range slices.Concat(own, p.theirs.Members) {
-			missed[m.Address] = p.memberMissed[m.Address] + 1
-		}
-		p.memberMissed = missed
+		p.memberMissed = countRound(p.memberMissed, slices.Concat(own, p.theirs.Members))
+		p.unreached, p.bondReached = countRound(p.unreached, own), len(own) > 0
 	}
 	delete(p.memberMissed, probe.source)
 	delete(p.memberMissed, through)
@@ -65,17 +62,21 @@ func (r *receiver) silent(members []BondMember) (silent []BondMember) {
 // followBond decides whether the partner has to vary its source address, and reports a change. Once it does, the usual probes alone
 // show when that can end.
 func (p *path) followBond(own []BondMember) (news bool) {
-	if len(own) == 0 && !p.vary {
-		return false
+	if len(own) > 0 && !p.bondReached { // all the usual probes may go to a member that has failed
+		p.unreached = countRound(p.unreached, own)
 	}
-	before, unreached := p.vary, map[MAC]int{}
-	p.vary = false
-	for _, m := range own {
-		unreached[m.Address] = p.unreached[m.Address] + 1
-		p.vary = p.vary || m.MayBeAggregated && unreached[m.Address] >= varyAfter
-	}
-	p.unreached = unreached
+	before := p.vary
+	p.vary = slices.ContainsFunc(own, func(m BondMember) bool { return m.MayBeAggregated && p.unreached[m.Address] >= varyAfter })
 	return p.vary != before
+}
+
+// countRound returns the counts of some members, each one higher, and forgets the others.
+func countRound(counts map[MAC]int, members []BondMember) map[MAC]int {
+	next := map[MAC]int{}
+	for _, m := range members {
+		next[m.Address] = counts[m.Address] + 1
+	}
+	return next
 }
 
 // sendVaried sends probes from one half of the sourceVariants, and in the next round from the other.

@@ -20,8 +20,9 @@ type path struct {
 	proven  bool // see Evidence
 	trouble bool // as of the last round
 	vary    bool // see NetworkView
-	// unreached counts this host's rounds since each of its BondMembers received a probe from the partner's usual address.
-	unreached map[MAC]int
+	// unreached counts the rounds since each of this host's BondMembers received a probe from the partner's usual address.
+	unreached   map[MAC]int
+	bondReached bool // some member has received one; from then on, only rounds that arrive are counted
 	receiver
 }
 
