@@ -2,6 +2,7 @@ package daemon_test
 
 import (
 	"bytes"
+	"crypto/rand"
 	"errors"
 	"os/exec"
 	"path/filepath"
@@ -27,16 +28,32 @@ type emulator struct {
 	killed atomic.Bool
 }
 
-func startEmulator(t *testing.T, m *daemontest.Member) *emulator {
-	cmd := exec.Command("sh", "-c", "read line", "-drive", t.TempDir())
-	input, err := cmd.StdinPipe()
-	require.NoError(t, err)
-	require.NoError(t, cmd.Start())
-	t.Cleanup(func() { _ = input.Close() })
+func startEmulator(t *testing.T) (*emulator, error) {
+	cmd := exec.CommandContext(t.Context(), "sh", "-c", "read line", "-drive", rand.Text())
+	if _, err := cmd.StdinPipe(); err != nil {
+		return nil, err
+	}
+	if err := cmd.Start(); err != nil {
+		return nil, err
+	}
 	e := &emulator{t: t, pid: cmd.Process.Pid}
 	go func() { e.killed.Store(cmd.Wait() != nil) }()
-	m.Host.SetDiskRedirector(e)
-	return e
+	return e, nil
+}
+
+// emulatorPerDomain is for a secondary, which creates a domain whenever the primary is overdue, and destroys it if that returns.
+type emulatorPerDomain struct {
+	t      *testing.T
+	newest atomic.Pointer[emulator]
+}
+
+func (d *emulatorPerDomain) RedirectDisks(serve func(hypervisor.EmulatedDisk) (string, error)) error {
+	e, err := startEmulator(d.t)
+	if err != nil {
+		return err
+	}
+	d.newest.Store(e)
+	return e.RedirectDisks(serve)
 }
 
 func (e *emulator) RedirectDisks(serve func(hypervisor.EmulatedDisk) (string, error)) error {
@@ -65,12 +82,17 @@ func (e *emulator) dial() (c *nbdtest.Client) {
 func TestEmulatedDiskIsServedBesideTheKernelDevice(t *testing.T) {
 	t.Parallel()
 	p := daemontest.Start(t)
+	p.A.Patience, p.B.Patience = 3, 3 // a restart on a busy machine must not become a failover
 	way := noteWay(p.A)
 	noteWay(p.B)
 	p.A.ProtectDisk("db", "ha", 1<<20)
 	p.A.Await(oneRedundantVM)
 	p.A.Stop()
-	onA, onB := startEmulator(t, p.A), startEmulator(t, p.B)
+	onA, err := startEmulator(t)
+	require.NoError(t, err)
+	p.A.Host.SetDiskRedirector(onA)
+	secondary := &emulatorPerDomain{t: t}
+	p.B.Host.SetDiskRedirector(secondary)
 	p.A.Start()
 	written := bytes.Repeat([]byte{7}, 4096)
 	require.NoError(t, onA.dial().Write(0, written))
@@ -85,6 +107,8 @@ func TestEmulatedDiskIsServedBesideTheKernelDevice(t *testing.T) {
 
 	p.A.PowerOff()
 	p.B.Await(runsAloneOnB)
+	onB := secondary.newest.Load()
+	require.NotNil(t, onB)
 	require.NotNil(t, onB.door.Load(), "a new domain is switched before it runs")
 	read := make([]byte, 8192)
 	require.NoError(t, onB.dial().Read(0, read))
