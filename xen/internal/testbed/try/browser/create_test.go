@@ -83,6 +83,7 @@ func TestVMFromCreateToDelete(t *testing.T) {
 	b.See(live + ` [data-action=confirm]:disabled`)
 	assert.Equal(t, "ha", levelOf(t, p.Member("a"), "erp"))
 	b.Press("p")
+	b.ExpectNetworkErrors("status of 404") // the page may ask for the VM's charts once more before it learns of the deletion
 	confirm("erp was deleted")
 	b.SeeText("main", "No such VM")
 }
