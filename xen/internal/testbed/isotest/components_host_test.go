@@ -106,7 +106,9 @@ func systemDiskHangs(r *trial) {
 	r.reboots[win] = 1
 	r.expectService()
 	r.repair()
-	r.first.run(r.T, "journalctl --boot --unit holdfastd --output cat | grep 'msg=unwritable'")
+	// Both logs are on that disk. journald loses the line that it is writing if its watchdog ends it meanwhile.
+	r.first.run(r.T, "holdfast "+r.listEvents()+` | grep '"unwritable"' || `+
+		"journalctl --boot --unit holdfastd --output cat | grep 'msg=unwritable'")
 }
 
 // faultsAroundReboots has the faults that only a reboot repairs, and those that are present at boot.
