@@ -171,6 +171,7 @@ func testBadInput(t *testing.T) {
 		{"on the witness", p.W.Socket, []string{"protect", "mail", "ft", "--from", other}, exitRefused, []string{"w is the witness"}},
 		{"configuration of another guest", p.A.Socket, []string{"protect", "mail", "ft", "--from", config}, exitRefused, []string{"for a VM named db, not mail"}},
 		{"no configuration", p.A.Socket, []string{"protect", "mail", "ft"}, exitRefused, []string{"no VM mail", "--from FILE"}},
+		{"misspelt VM to protect", p.A.Socket, []string{"protect", "dbb", "ft"}, exitRefused, []string{"Did you mean db? To add a new VM"}},
 		{"forget what runs", p.A.Socket, []string{"forget", "db", "--confirm", "db"}, exitRefused, []string{"db is not switched off", "holdfast stop db"}},
 		{"forget without the name", p.A.Socket, []string{"forget", "db"}, exitUsage, []string{"--confirm db"}},
 		{"forget with another name", p.A.Socket, []string{"forget", "db", "--confirm", "mail"}, exitUsage, []string{"mail is not db"}},

@@ -166,6 +166,20 @@ func TestUpdateTakesMembersInTurn(t *testing.T) {
 	})
 }
 
+func TestUpdateThatRebootsItsOwnMemberHasAnOutcome(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		p := startManagedPool(t)
+		p.release()
+		succeeds(t, p.A, "update", "--no-wait")
+		p.awaitRollout(p.W, v1.Rollout_COMPLETE)
+		time.Sleep(settleTime)
+		require.Contains(t, p.departures(), "a")
+		for _, m := range p.all() {
+			assert.Regexp(t, `succeeded.* update w, b and a`, succeeds(t, m, "operations"), m.Name())
+		}
+	})
+}
+
 func TestUpdateStopsAtAFailure(t *testing.T) {
 	for job, why := range map[string]string{"download": "the system disk is full", "install": "the package xen-utils has failed"} {
 		daemontest.RunVirtual(t, job, func(t *testing.T) {

@@ -356,6 +356,7 @@ declare namespace API {
     ended?: string;
     revision: number;
     phase: string;
+    rollout: string;
   }
   type Operation_State = "STATE_UNSPECIFIED" | "RUNNING" | "SUCCEEDED" | "REFUSED" | "FAILED" | "CANCELLED" | "NOT_KNOWN";
   interface ListOperationsRequest {
@@ -532,7 +533,7 @@ declare namespace API {
     checkpoints?: Checkpoints;
     offWithOneCopy: boolean;
     risk: string;
-    unprobed: boolean;
+    unchecked: boolean;
     memoryBytes: string;
     vcpus: number;
     nics: NIC[];

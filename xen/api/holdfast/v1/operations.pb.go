@@ -104,6 +104,7 @@ type Operation struct {
 	Ended         *timestamppb.Timestamp `protobuf:"bytes,16,opt,name=ended,proto3" json:"ended,omitempty"`
 	Revision      uint32                 `protobuf:"varint,17,opt,name=revision,proto3" json:"revision,omitempty"` // increases with each change
 	Phase         string                 `protobuf:"bytes,18,opt,name=phase,proto3" json:"phase,omitempty"`        // of a revert or restore that is running; as Activity.phase
+	Rollout       string                 `protobuf:"bytes,19,opt,name=rollout,proto3" json:"rollout,omitempty"`    // the ID of the Rollout that it has begun, if any
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -260,6 +261,13 @@ func (x *Operation) GetRevision() uint32 {
 func (x *Operation) GetPhase() string {
 	if x != nil {
 		return x.Phase
+	}
+	return ""
+}
+
+func (x *Operation) GetRollout() string {
+	if x != nil {
+		return x.Rollout
 	}
 	return ""
 }
@@ -556,7 +564,7 @@ var File_holdfast_v1_operations_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_operations_proto_rawDesc = "" +
 	"\n" +
-	"\x1choldfast/v1/operations.proto\x12\vholdfast.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\x87\x05\n" +
+	"\x1choldfast/v1/operations.proto\x12\vholdfast.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xa1\x05\n" +
 	"\tOperation\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\acommand\x18\x02 \x01(\tR\acommand\x12\x16\n" +
@@ -576,7 +584,8 @@ const file_holdfast_v1_operations_proto_rawDesc = "" +
 	"\astarted\x18\x0f \x01(\v2\x1a.google.protobuf.TimestampR\astarted\x120\n" +
 	"\x05ended\x18\x10 \x01(\v2\x1a.google.protobuf.TimestampR\x05ended\x12\x1a\n" +
 	"\brevision\x18\x11 \x01(\rR\brevision\x12\x14\n" +
-	"\x05phase\x18\x12 \x01(\tR\x05phase\"q\n" +
+	"\x05phase\x18\x12 \x01(\tR\x05phase\x12\x18\n" +
+	"\arollout\x18\x13 \x01(\tR\arollout\"q\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\v\n" +
 	"\aRUNNING\x10\x01\x12\r\n" +

@@ -1680,8 +1680,8 @@ type VM struct {
 	// It is off, and fewer than two of its copies are reachable and in sync. A VM that runs has the state ONE_COPY instead.
 	OffWithOneCopy bool `protobuf:"varint,24,opt,name=off_with_one_copy,json=offWithOneCopy,proto3" json:"off_with_one_copy,omitempty"`
 	// A sentence that says why the loss of a host would cost it more than its level allows, although it has both copies.
-	Risk     string `protobuf:"bytes,25,opt,name=risk,proto3" json:"risk,omitempty"`
-	Unprobed bool   `protobuf:"varint,191,opt,name=unprobed,proto3" json:"unprobed,omitempty"` // its hosts have yet to probe its networks, which takes about a second; risk says so meanwhile
+	Risk      string `protobuf:"bytes,25,opt,name=risk,proto3" json:"risk,omitempty"`
+	Unchecked bool   `protobuf:"varint,191,opt,name=unchecked,proto3" json:"unchecked,omitempty"` // its hosts have yet to probe its networks, or to check that it could boot; risk says so for those seconds
 	// What its current configuration gives it. 0: not known.
 	MemoryBytes    uint64        `protobuf:"varint,140,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
 	Vcpus          uint32        `protobuf:"varint,141,opt,name=vcpus,proto3" json:"vcpus,omitempty"`
@@ -1921,9 +1921,9 @@ func (x *VM) GetRisk() string {
 	return ""
 }
 
-func (x *VM) GetUnprobed() bool {
+func (x *VM) GetUnchecked() bool {
 	if x != nil {
-		return x.Unprobed
+		return x.Unchecked
 	}
 	return false
 }
@@ -8857,7 +8857,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\vValuesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x17\n" +
-	"\x15_failure_detection_ms\"\xc5\x0e\n" +
+	"\x15_failure_detection_ms\"\xc7\x0e\n" +
 	"\x02VM\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\tR\x05level\x12\x17\n" +
@@ -8891,8 +8891,8 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x11checkpoint_method\x18\x16 \x01(\tR\x10checkpointMethod\x12:\n" +
 	"\vcheckpoints\x18\x17 \x01(\v2\x18.holdfast.v1.CheckpointsR\vcheckpoints\x12)\n" +
 	"\x11off_with_one_copy\x18\x18 \x01(\bR\x0eoffWithOneCopy\x12\x12\n" +
-	"\x04risk\x18\x19 \x01(\tR\x04risk\x12\x1b\n" +
-	"\bunprobed\x18\xbf\x01 \x01(\bR\bunprobed\x12\"\n" +
+	"\x04risk\x18\x19 \x01(\tR\x04risk\x12\x1d\n" +
+	"\tunchecked\x18\xbf\x01 \x01(\bR\tunchecked\x12\"\n" +
 	"\fmemory_bytes\x18\x8c\x01 \x01(\x04R\vmemoryBytes\x12\x15\n" +
 	"\x05vcpus\x18\x8d\x01 \x01(\rR\x05vcpus\x12%\n" +
 	"\x04nics\x18\x8e\x01 \x03(\v2\x10.holdfast.v1.NICR\x04nics\x12\x1d\n" +

@@ -36,7 +36,7 @@ func TestGoals(t *testing.T) {
 		{stop, `state: STARTING`, "CANCELLED SUPERSEDED"},
 		{protect, `level: "ft" state: UPGRADING`, "RUNNING NOT_PROTECTED"},
 		{protect, `level: "ft" state: REDUNDANT`, "SUCCEEDED"},
-		{protect, `level: "ft" state: REDUNDANT unprobed: true`, "RUNNING UNCONFIRMED"},
+		{protect, `level: "ft" state: REDUNDANT unchecked: true`, "RUNNING UNCONFIRMED"},
 		{protect, `level: "ha" state: REDUNDANT`, "CANCELLED SUPERSEDED"},
 		{protect, `level: "ft" state: OFF off_with_one_copy: true`, "RUNNING OFF"},
 		{moveCopy, onA + `state: ONE_COPY`, "RUNNING NOT_PROTECTED"},
@@ -73,4 +73,10 @@ func TestGoals(t *testing.T) {
 		status.Majority = false
 		assert.NotEqual(t, v1.Operation_SUCCEEDED, goal(status).State, "%s with %s, and without quorum", c.command, c.vm)
 	}
+}
+
+func TestGrowDoesNotSayThatTheVMStarts(t *testing.T) {
+	progress := grown(nil, &v1.VM{Name: "db", Level: "ha", State: v1.VM_STARTING, Note: "waits for its disks"})
+	assert.Equal(t, v1.Operation_RUNNING, progress.State)
+	assert.Equal(t, "db waits for its disks", progress.Text)
 }

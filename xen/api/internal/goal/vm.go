@@ -88,7 +88,7 @@ func stopped(untilBoot bool) vmGoal {
 // protected is the goal that a VM has all copies that its level needs.
 func protected(s *v1.StatusResponse, v *v1.VM) *v1.Operation {
 	switch {
-	case v.State == v1.VM_REDUNDANT && v.Unprobed: // a script may ask for the pool's status next
+	case v.State == v1.VM_REDUNDANT && v.Unchecked: // a script may ask for the pool's status next
 		return waiting(codeUnconfirmed, v.Risk)
 	case v.State == v1.VM_REDUNDANT:
 		return succeeded(Describe(v))
@@ -173,8 +173,11 @@ func reverted(s *v1.StatusResponse, v *v1.VM) *v1.Operation {
 }
 
 func grown(s *v1.StatusResponse, v *v1.VM) *v1.Operation {
-	if v.State == v1.VM_UNPROTECTED || v.State == v1.VM_OFF {
+	switch v.State {
+	case v1.VM_UNPROTECTED, v1.VM_OFF:
 		return succeeded(v.Name + " has the larger size.")
+	case v1.VM_STARTING: // that is also the state of a guest whose disks are being reopened
+		return waiting(codeNotProtected, v.Name+" "+v.Note)
 	}
 	return protected(s, v)
 }

@@ -102,6 +102,8 @@ func (r *record) member() model.NodeID {
 	return r.Remaining[0]
 }
 
+func (r *record) hasEnded() bool { return r.State != "" && r.State != running }
+
 // position tells each step of each rollout from all others.
 type position struct {
 	id     string
@@ -173,6 +175,14 @@ func (s *Service) describeRollout(status *v1.StatusResponse) []todo.Item {
 	text := fmt.Sprintf("the %s has stopped at %s: %s.%s Fix that and %s, or end it: holdfast update --cancel",
 		r.Work, name, r.Failure, s.maintenanceNote(&r), again)
 	return []todo.Item{todo.UpdateStopped.Item("", name, text)}
+}
+
+// outcome returns what the command that began a rollout says once that has ended. It is for the loop.
+func (s *Service) outcome(r *record) *v1.Operation {
+	status := &v1.StatusResponse{Majority: true} // the end is in the log, and so needs no confirmation
+	s.describeRollout(status)
+	command := &v1.DoRequest{Order: &v1.DoRequest_Update{Update: &v1.Update{}}}
+	return api.GoalOf(command, &v1.DoResponse{Revision: r.ID})(status)
 }
 
 var activities = map[step]string{

@@ -161,11 +161,15 @@ func (m *core) findHost(name string) (model.NodeID, error) {
 }
 
 func (m *core) unknownVM(name, next string) error {
+	return refuse(model.CodeUnknownVM, m.describeUnknownVM(name), next)
+}
+
+func (m *core) describeUnknownVM(name string) string {
 	text := fmt.Sprintf("The pool has no VM %s.%s", name, suggest(name, m.vmNames()))
 	if !m.node.Decides() {
 		text += fmt.Sprintf(" %s has no quorum, so it may not know of a new VM yet.", m.node.SelfName())
 	}
-	return refuse(model.CodeUnknownVM, text, next)
+	return text
 }
 
 // unknownMember refuses a name, and suggests only the members that could take its place.

@@ -73,7 +73,8 @@ func (m *protectCommands) inspectProtectWith(ctx context.Context, r request, fla
 				p.vm, suggest(p.vm, m.vmNames()))
 			return nil, refuse(model.CodeUnknownVM, text, "")
 		case candidate == nil:
-			return nil, m.unknownVM(p.vm, p.command+" --from FILE")
+			text := m.describeUnknownVM(p.vm) + " To add a new VM, give its xl configuration."
+			return nil, refuse(model.CodeUnknownVM, text, p.command+" --from FILE")
 		}
 		return p, m.planNewVM(p, r, candidate, hosts, false)
 	}, nil

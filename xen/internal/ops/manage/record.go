@@ -57,10 +57,17 @@ func (m *runner) answer(op *operation, answer *v1.DoResponse) {
 		op.effect = &effect{goal: goal, order: op.plan.order, warning: outcome.Warning, applied: appliedWithAnswer(op.request)}
 		op.effect.takenAlong = op.plan.takenAlong
 		outcome.State, outcome.Warning = v1.Operation_RUNNING, ""
+		if beginsRollout(op.request) {
+			op.record.SetRollout(answer.Revision)
+		}
 		m.follower.wake()
 	}
 	op.record.Report(outcome)
 	op.finish(answer)
+}
+
+func beginsRollout(r *v1.DoRequest) bool {
+	return r.GetUpdate() != nil || r.GetRebootMember() != nil || r.GetAddLink() != nil
 }
 
 var outcomes = map[v1.DoResponse_State]v1.Operation_State{

@@ -122,6 +122,11 @@ func (r *Record) SetPhase(phase string) {
 	r.change(func(op *v1.Operation) { op.Phase = phase })
 }
 
+// SetRollout names the rollout that the operation has begun: see Registry.EndRollout.
+func (r *Record) SetRollout(id string) {
+	r.change(func(op *v1.Operation) { op.Rollout = id })
+}
+
 // Succeed ends an operation whose effect has happened.
 func (r *Record) Succeed(text string) {
 	r.Report(&v1.Operation{State: v1.Operation_SUCCEEDED, Text: text})

@@ -6,6 +6,7 @@
 // scheduled backup returns from FAILED to RUNNING when it is retried. The other members hold copies, which the owner sends them as they
 // change. A copy counts as running only while its owner is reachable and says so.
 // Otherwise it is shown as NOT_KNOWN: for good if that daemon has ended, and until it returns if it was only cut off.
+// The exception is the record of a rollout, which often reboots that owner. Each member ends its copy with the outcome in the pool's log.
 //
 // Records are not in the control log, so they need no quorum and do not concern members of earlier releases. They are not on disk
 // either: a daemon that starts gets them from the others, and the events are the durable history.
@@ -26,6 +27,7 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
@@ -71,6 +73,10 @@ type Registry struct {
 	changed chan struct{} // closed and replaced whenever a record changes
 	peers   [model.MaxNode + 1]peer
 	sending model.NodeSet // the peers for which a goroutine runs
+
+	// These are the ID and the outcome of the last rollout that has ended.
+	rollout        string
+	rolloutOutcome *v1.Operation
 }
 
 type entry struct {
@@ -105,6 +111,14 @@ func (r *Registry) Recent(heard model.NodeSet) (recent []*v1.Operation) {
 	slices.SortStableFunc(ended, lastActiveFirst)
 	ended = ended[:min(len(ended), maxRecent)]
 	return slices.DeleteFunc(all, func(op *v1.Operation) bool { return !isRunning(op) && !slices.Contains(ended, op) })
+}
+
+// EndRollout gives the record of a rollout its outcome if the daemon of its owner has ended, or turns out to have ended.
+func (r *Registry) EndRollout(id string, outcome *v1.Operation) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.rollout, r.rolloutOutcome = id, outcome
+	r.announce()
 }
 
 // Work is an operation that is running, as far as that matters to other operations.
@@ -200,8 +214,24 @@ func unknownOutcome(why string) *v1.Operation {
 	}
 }
 
+// endAbandonedRollout ends the record of the last rollout if nobody follows it any more.
+func (r *Registry) endAbandonedRollout() {
+	for id, e := range r.entries {
+		abandoned := isRunning(e.op) && r.runner(e) == model.NoNode
+		if !abandoned || e.op.Rollout == "" || e.op.Rollout != r.rollout {
+			continue
+		}
+		op := proto.CloneOf(e.op)
+		setProgress(op, r.rolloutOutcome)
+		op.Ended = timestamppb.Now()
+		op.Revision++
+		r.entries[id] = &entry{op: op, stored: time.Now()}
+	}
+}
+
 // announce wakes those who wait for a change, and drops the oldest records.
 func (r *Registry) announce() {
+	r.endAbandonedRollout()
 	close(r.changed)
 	r.changed = make(chan struct{})
 

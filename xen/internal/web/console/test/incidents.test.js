@@ -46,7 +46,7 @@ test("the loss of a host is one incident, which lasts until its VMs are redundan
   ]);
   assert.deepEqual(summarize(entries[1], 9e6), {
     title: "a became unreachable",
-    effects: "db resumed from memory. mail was booted. db was left with one copy, and is redundant again.",
+    effects: "db moved without a reboot. mail was booted. db was left with one copy, and is redundant again.",
     ongoing: false,
     critical: false,
     duration: "35 min",

@@ -176,7 +176,7 @@ export function summarize({ events, start, end }, now) {
   if (silent.length > 0) title = `${list(silent)} became unreachable`;
   const effects = [
     first.kind !== "no-quorum" && subjects("no-quorum").length > 0 && "This member lost quorum",
-    say(subjects("promoted"), "resumed from memory"),
+    say(subjects("promoted"), "moved without a reboot"),
     say(subjects("started"), "was booted", "were booted"),
     lostCopies &&
       title !== lostCopies &&

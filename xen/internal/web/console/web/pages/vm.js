@@ -8,17 +8,30 @@ import * as actions from "../actions/vm.js";
 import { h } from "../core/dom.js";
 import { resource } from "../core/resource.js";
 import { href } from "../core/router.js";
+import { denial } from "../core/session.js";
 import { bytes, duration } from "../model/format.js";
 import { bridgeOf, guestOf, isConnected } from "../model/guests.js";
 import { levelMeaning, recoveryState, vmState } from "../model/states.js";
+import { routeRoles } from "../model/tables.js";
 import { backups } from "../ui/backups.js";
 import { dial } from "../ui/dial.js";
+import { icon } from "../ui/icons.js";
 import { manualCommands } from "../ui/manual.js";
 import { operationsCard } from "../ui/operations.js";
 import { badge, card, facts, heading, hostLink, loaded, notFound, notice, progress, prose } from "../ui/parts.js";
 import { recentEvents } from "../ui/recent_events.js";
 
 const quiet = { class: "quiet" };
+
+/**
+ * @param {"screen" | "serial"} kind
+ * @param {string} vm
+ * @param {string} label
+ */
+function consoleLink(kind, vm, label) {
+  const why = denial(routeRoles[`/v1/${kind}`]);
+  return h("a.button", { href: href(kind, vm), title: why }, why && icon("lock"), label);
+}
 
 /**
  * @param {import("../core/live.js").Pool} pool
@@ -42,8 +55,8 @@ export function vmPage({ status, operations }, name) {
       heading(
         name,
         [badge(state), h("span", null, off ? "Starts on " : "On ", hostLink(vm.runsOn))],
-        h("a.button", { href: href("screen", name) }, "Screen"),
-        h("a.button", { href: href("serial", name) }, "Serial console"),
+        consoleLink("screen", name, "Screen"),
+        consoleLink("serial", name, "Serial console"),
         vm.state === "OUT_OF_SERVICE" && actionButton(clear(), "Return to service", { class: "primary" }),
         vm.recovery?.failedOver && actionButton(actions.failBack(vm), "Fail back"),
         !off && vm.otherCopy && actionButton(actions.migrate(vm), `Migrate to ${vm.otherCopy}`),
