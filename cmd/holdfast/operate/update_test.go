@@ -175,8 +175,19 @@ func TestUpdateThatRebootsItsOwnMemberHasAnOutcome(t *testing.T) {
 		time.Sleep(settleTime)
 		require.Contains(t, p.departures(), "a")
 		for _, m := range p.all() {
-			assert.Regexp(t, `succeeded.* update w, b and a`, succeeds(t, m, "operations"), m.Name())
+			assert.Regexp(t, `update w, b and a +succeeded`, succeeds(t, m, "operations"), m.Name())
 		}
+	})
+}
+
+func TestRebootWhoseOwnMemberStaysOffHasAnOutcome(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		p := startManagedPool(t)
+		p.locked(func() { p.staysOff = p.A })
+		agrees(t, p.A, 0, "host", "reboot", "a", "--no-wait")
+		p.W.Await(func(s *v1.StatusResponse) bool { return s.Rollout.GetState() == v1.Rollout_RUNNING })
+		p.awaitRollout(p.W, v1.Rollout_STOPPED)
+		assert.Regexp(t, `reboot a +failed`, succeeds(t, p.W, "operations"))
 	})
 }
 

@@ -101,6 +101,8 @@ type VMVerdict struct {
 	NeedsQuorum bool
 	// Risk says in a sentence what else would keep a failover from preserving it.
 	Risk string
+	// Unchecked says that its hosts have yet to complete their first checks for it, and so that Risk may be about to go away.
+	Unchecked bool
 }
 
 // HasBothDisks reports whether a VM in a state runs, and could at least be booted on its other host.
@@ -117,6 +119,7 @@ func Judge(e *Evidence) Verdict {
 	for i := range e.VMs {
 		j.verdicts[i] = j.judgeVM(&e.VMs[i])
 		j.verdicts[i].Risk = j.risk(&e.VMs[i], j.verdicts[i].State)
+		j.verdicts[i].Unchecked = j.awaitsChecks(&e.VMs[i])
 	}
 	verdict := Verdict{Quorum: j.Quorum, Down: len(j.where(isDown)), VMs: j.verdicts}
 	verdict.Summary, verdict.Redundant = j.summary()

@@ -111,13 +111,13 @@ func TestJudge(t *testing.T) {
 		{"off, and its own host could not boot it", func(_ *Evidence, db *VM) { db.Off, db.Unbootable = true, model.Nodes(a) }, false,
 			VMVerdict{State: v1.VM_OFF, Risk: inSummary}, "If b fails now, db cannot be started: a could not boot it."},
 		{"its other host has not checked yet", func(e *Evidence, _ *VM) { e.Unchecked = model.Nodes(b) }, false,
-			VMVerdict{State: v1.VM_REDUNDANT, Risk: inSummary}, "b has not yet checked whether it could boot db."},
+			VMVerdict{State: v1.VM_REDUNDANT, Risk: inSummary, Unchecked: true}, "b has not yet checked whether it could boot db."},
 		{"off, and its own host has not checked yet", func(e *Evidence, db *VM) { db.Off, e.Unchecked = true, model.Nodes(a) }, false,
 			VMVerdict{State: v1.VM_OFF, Risk: inSummary}, "a has not yet checked whether it could boot db."},
 		{"its networks are not probed yet", func(_ *Evidence, db *VM) { db.Unprobed = true }, false,
-			VMVerdict{State: v1.VM_REDUNDANT, Risk: inSummary}, "a and b have not yet probed the networks of db."},
+			VMVerdict{State: v1.VM_REDUNDANT, Risk: inSummary, Unchecked: true}, "a and b have not yet probed the networks of db."},
 		{"off, and its networks are not probed yet", func(_ *Evidence, db *VM) { db.Off, db.Unprobed = true, true }, false,
-			VMVerdict{State: v1.VM_OFF, Risk: inSummary}, "a and b have not yet probed the networks of db."},
+			VMVerdict{State: v1.VM_OFF, Risk: inSummary, Unchecked: true}, "a and b have not yet probed the networks of db."},
 		{"off, and neither home could boot it", func(_ *Evidence, db *VM) { db.Off, db.Unbootable = true, db.Homes }, false,
 			VMVerdict{State: v1.VM_OFF, Risk: inSummary}, "db cannot be started: a and b could not boot it."},
 		{"off, and a home that does not vote does not answer",
@@ -179,4 +179,13 @@ func TestSummaryCountsManyVMs(t *testing.T) {
 		e.VMs = append(e.VMs, db)
 	}
 	require.Equal(t, "If a fails now, 200 VMs stop until a is back.", Judge(e).Summary)
+}
+
+func TestHostWhoseToolstackHangsIsNotAwaited(t *testing.T) {
+	e := healthy()
+	e.Unchecked = model.Nodes(b)
+	e.Faults = []health.Fault{{Member: b, Component: health.Toolstack, Cause: "it does not respond"}}
+	verdict := Judge(e).VMs[0]
+	require.Contains(t, verdict.Risk, "db is at risk")
+	require.False(t, verdict.Unchecked)
 }

@@ -94,6 +94,11 @@ func (j *judge) riskWhileOff(v *VM) string {
 	return ""
 }
 
+// awaitsChecks leaves out a host with a failed component, because one whose toolstack hangs never completes its checks.
+func (j *judge) awaitsChecks(v *VM) bool {
+	return v.Unprobed || j.Unchecked.Has(v.other()) && j.componentRisk(v) == ""
+}
+
 func (j *judge) describeUnchecked(v *VM, host model.NodeID) string {
 	return fmt.Sprintf("%s has not yet checked whether it could boot %s.", j.Names[host], v.Name)
 }

@@ -33,7 +33,7 @@ func (w *view) describeVM(i int) *v1.VM {
 		Name: n.VMName(c.VM), Level: c.Level.String(), RunsOn: n.MemberName(c.Primary), OtherCopy: n.MemberName(other),
 		Revision: c.Gen.String(), RecoveryCopy: n.MemberName(c.Recovery), SharedDisk: c.Shared,
 		State: verdict.State, NeedsMajority: verdict.NeedsQuorum, OffWithOneCopy: verdict.OffWithOneCopy, Risk: w.withBootObstacles(verdict.Risk, c),
-		Unchecked: w.facts.VMs[i].Unprobed || w.facts.Unchecked.Has(other),
+		Unchecked: verdict.Unchecked,
 	}
 	if definition, _ := n.Definition(c.VM); definition.Disks != nil {
 		for _, d := range definition.Disks.All() {
@@ -62,7 +62,7 @@ func (w *view) describeVM(i int) *v1.VM {
 		v.Note = w.notKnownNote(c, verdict.OnlyCopy)
 	case v1.VM_STARTING:
 		v.Note = "is starting on " + v.RunsOn
-		if c.Cause == pool.KindGrow {
+		if c.Cause == pool.KindGrow && c.Primary == w.self && w.cfg.Guests.Find(c.VM).Runs() {
 			v.Note = "waits while " + v.RunsOn + " reopens its larger disks"
 		}
 		if w.isPassive(c.Primary) {

@@ -84,6 +84,11 @@ func New(cfg Config) *Service {
 	s.incarnation = fmt.Sprint(cfg.Boot, " ", time.Now().UnixNano())
 	cluster.Handle(cfg.Cluster, methodHelper, s.answerHelper)
 	cluster.Handle(cfg.Cluster, methodMount, s.answerMount)
+	cfg.Node.OnNotice(func(n *model.Notice) {
+		if n.Kind == model.NoticeDocument && n.Number == node.DocumentRollout && n.VM == 0 && n.Node == model.NoNode {
+			s.node.Soon(s.reportOutcome)
+		}
+	})
 	return s
 }
 

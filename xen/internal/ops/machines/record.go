@@ -102,8 +102,6 @@ func (r *record) member() model.NodeID {
 	return r.Remaining[0]
 }
 
-func (r *record) hasEnded() bool { return r.State != "" && r.State != running }
-
 // position tells each step of each rollout from all others.
 type position struct {
 	id     string
@@ -177,12 +175,16 @@ func (s *Service) describeRollout(status *v1.StatusResponse) []todo.Item {
 	return []todo.Item{todo.UpdateStopped.Item("", name, text)}
 }
 
-// outcome returns what the command that began a rollout says once that has ended. It is for the loop.
-func (s *Service) outcome(r *record) *v1.Operation {
-	status := &v1.StatusResponse{Majority: true} // the end is in the log, and so needs no confirmation
+// reportOutcome passes the end of the last rollout on to the record of the command that began it. It is for the loop.
+func (s *Service) reportOutcome() {
+	status := &v1.StatusResponse{Majority: true} // an end that is in the log needs no confirmation
 	s.describeRollout(status)
+	if status.Rollout == nil || status.Rollout.State == v1.Rollout_RUNNING {
+		return
+	}
 	command := &v1.DoRequest{Order: &v1.DoRequest_Update{Update: &v1.Update{}}}
-	return api.GoalOf(command, &v1.DoResponse{Revision: r.ID})(status)
+	goal := api.GoalOf(command, &v1.DoResponse{Revision: status.Rollout.Id})
+	s.cfg.Operations.EndRollout(status.Rollout.Id, goal(status))
 }
 
 var activities = map[step]string{

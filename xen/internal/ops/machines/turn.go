@@ -77,9 +77,6 @@ func (s *Service) runRollouts() {
 			if r = readRecord(n); r.State == running || r.Held {
 				pool = n.SnapshotOf(n.Pool())
 			}
-			if r.hasEnded() && r.position() != s.turn.position {
-				s.cfg.Operations.EndRollout(r.ID, s.outcome(&r))
-			}
 		}) != nil {
 			return
 		}

@@ -113,7 +113,7 @@ func (r *Registry) Recent(heard model.NodeSet) (recent []*v1.Operation) {
 	return slices.DeleteFunc(all, func(op *v1.Operation) bool { return !isRunning(op) && !slices.Contains(ended, op) })
 }
 
-// EndRollout gives the record of a rollout its outcome if the daemon of its owner has ended, or turns out to have ended.
+// EndRollout gives the record of a rollout its outcome unless its owner still follows it.
 func (r *Registry) EndRollout(id string, outcome *v1.Operation) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -198,6 +198,11 @@ func (r *Registry) view(e *entry, heard model.NodeSet) *v1.Operation {
 	if !isRunning(e.op) || runner != model.NoNode && heard.Has(runner) {
 		return e.op
 	}
+	if r.beganEndedRollout(e.op) { // its owner may yet return with a later revision
+		op := proto.CloneOf(e.op)
+		setProgress(op, r.rolloutOutcome)
+		return op
+	}
 	why := e.op.Owner + " is unreachable"
 	if runner == model.NoNode {
 		why = "The daemon of " + e.op.Owner + " has stopped following it"
@@ -214,11 +219,15 @@ func unknownOutcome(why string) *v1.Operation {
 	}
 }
 
+func (r *Registry) beganEndedRollout(op *v1.Operation) bool {
+	return op.Rollout != "" && op.Rollout == r.rollout
+}
+
 // endAbandonedRollout ends the record of the last rollout if nobody follows it any more.
 func (r *Registry) endAbandonedRollout() {
 	for id, e := range r.entries {
 		abandoned := isRunning(e.op) && r.runner(e) == model.NoNode
-		if !abandoned || e.op.Rollout == "" || e.op.Rollout != r.rollout {
+		if !abandoned || !r.beganEndedRollout(e.op) {
 			continue
 		}
 		op := proto.CloneOf(e.op)
