@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -22,6 +23,7 @@ import (
 // baselineFlags are the flags of lab baseline.
 type baselineFlags struct {
 	out, write string
+	kind       string
 	runs       int
 	pace       float64
 	brief      bool
@@ -57,6 +59,7 @@ repeated, so an interrupted command can be resumed. The lab's name is "baseline"
 	cmd.Flags().StringVar(&f.write, "write", "", "`PAGE` in which the tables are replaced, with the results beside it in PAGE.jsonl; empty: print them")
 	cmd.Flags().IntVar(&f.runs, "runs", 10, "runs of each script with each driver; 0: make the tables only")
 	cmd.Flags().Float64Var(&f.pace, "pace", 0, paceHelp)
+	cmd.Flags().StringVar(&f.kind, "type", string(lab.PVH), "how the guest is virtualised: pvh, pv or hvm")
 	cmd.Flags().BoolVar(&f.brief, "brief", false, "end each run with the last reads, and do not wait until the VM is redundant again")
 	cmd.Flags().StringSliceVar(&f.scripts, "script", scripts.List(), "scripts to run (repeatable)")
 	cmd.Flags().StringSliceVar(&f.drivers, "driver", certify.Drivers(), "drivers to run (repeatable)")
@@ -72,6 +75,9 @@ func (a *app) baseline(ctx context.Context, c lab.Config, f baselineFlags) error
 	}
 	if err := certify.CheckPace(f.pace); err != nil {
 		return err
+	}
+	if !slices.Contains(lab.Kinds(), lab.Kind(f.kind)) {
+		return fmt.Errorf("--type %s: the types are %q", f.kind, lab.Kinds())
 	}
 	if _, err := baseline.Cases(f.drivers); err != nil {
 		return err
@@ -106,7 +112,8 @@ func (a *app) baseline(ctx context.Context, c lab.Config, f baselineFlags) error
 	p := &baseline.Plan{
 		Out: f.out, Drivers: f.drivers, Scripts: f.scripts, Clients: f.clients, Runs: f.runs, Say: say,
 		Try: func(ctx context.Context, s *script.Script, driver string, seed uint64) (*certify.Result, error) {
-			return certify.RunAlone(ctx, c, s, driver, certify.Options{Seed: seed, Pace: f.pace, Brief: f.brief, Say: say})
+			options := certify.Options{Seed: seed, Kind: lab.Kind(f.kind), Pace: f.pace, Brief: f.brief, Say: say}
+			return certify.RunAlone(ctx, c, s, driver, options)
 		},
 	}
 	failed := p.Run(ctx)

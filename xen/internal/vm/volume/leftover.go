@@ -105,7 +105,7 @@ func (v *Volume) Erase(gen model.Gen, proof *model.Proof) {
 func (v *Volume) EraseFor(gen model.Gen, proof model.Proof) {
 	switch c, self := v.env.Config(), v.node.Self(); {
 	case !v.Needs().Source, c.Gen != gen:
-	case v.returned() && errors.As(v.copy.err, new(lostImport)): // if the copy has come back meanwhile, a partial source leaves it alone
+	case v.returned() && errors.As(v.copy.err, new(lostImport)): // if the copy has come back, a partial source spares its acknowledged writes
 		v.erase(c.Gen+1, model.Proof{Source: &model.CopyRecord{Partial: true}})
 	case v.returned(): // its successor is to be made in its place, and its devices keep their data
 		v.erase(c.Gen+1, model.Proof{Source: proof.Source})
