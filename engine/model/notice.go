@@ -107,7 +107,7 @@ const (
 	NoticeOff
 	NoticeForgotten
 	// NoticeDocument: the document Number of Node, of VM, or of the pool was written or removed; the pool's state has what it is now.
-	// Each member says so when it learns of it, and says it again after a restart of its daemon.
+	// Each member says so when it learns of it, and again after a restart of its daemon unless its stored snapshot has it.
 	NoticeDocument
 	// NoticeUnwritable: the disk of Node does not take what its daemon has to keep; Detail says why. The runner says so. The daemon ends, and takes no
 	// part until the disk can be written again.

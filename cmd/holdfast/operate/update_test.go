@@ -188,6 +188,9 @@ func TestRebootWhoseOwnMemberStaysOffHasAnOutcome(t *testing.T) {
 		p.W.Await(func(s *v1.StatusResponse) bool { return s.Rollout.GetState() == v1.Rollout_RUNNING })
 		p.awaitRollout(p.W, v1.Rollout_STOPPED)
 		assert.Regexp(t, `reboot a +failed`, succeeds(t, p.W, "operations"))
+
+		succeeds(t, p.W, "update", "--cancel")
+		assert.Regexp(t, `reboot a +failed`, succeeds(t, p.W, "operations"), "an outcome does not change")
 	})
 }
 

@@ -89,6 +89,7 @@ func New(cfg Config) *Service {
 			s.node.Soon(s.reportOutcome)
 		}
 	})
+	s.node.Soon(s.reportOutcome) // the stored snapshot causes no notice
 	return s
 }
 

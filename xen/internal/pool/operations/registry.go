@@ -83,6 +83,7 @@ type entry struct {
 	op      *v1.Operation // replaced, and never modified
 	version uint64        // of the Registry at its last change; 0: it is a copy
 	stored  time.Time
+	outcome *v1.Operation // of the rollout that a running op has begun, once that has ended
 }
 
 // New returns a Registry, and registers it with the node and the cluster.
@@ -198,9 +199,9 @@ func (r *Registry) view(e *entry, heard model.NodeSet) *v1.Operation {
 	if !isRunning(e.op) || runner != model.NoNode && heard.Has(runner) {
 		return e.op
 	}
-	if r.beganEndedRollout(e.op) { // its owner may yet return with a later revision
+	if e.outcome != nil { // its owner may yet return with a later revision
 		op := proto.CloneOf(e.op)
-		setProgress(op, r.rolloutOutcome)
+		setProgress(op, e.outcome)
 		return op
 	}
 	why := e.op.Owner + " is unreachable"
@@ -219,19 +220,20 @@ func unknownOutcome(why string) *v1.Operation {
 	}
 }
 
-func (r *Registry) beganEndedRollout(op *v1.Operation) bool {
-	return op.Rollout != "" && op.Rollout == r.rollout
-}
-
-// endAbandonedRollout ends the record of the last rollout if nobody follows it any more.
-func (r *Registry) endAbandonedRollout() {
+// settleRollouts notes the first outcome of each rollout in its record, and ends that if nobody follows it any more.
+func (r *Registry) settleRollouts() {
 	for id, e := range r.entries {
-		abandoned := isRunning(e.op) && r.runner(e) == model.NoNode
-		if !abandoned || !r.beganEndedRollout(e.op) {
+		if !isRunning(e.op) || e.op.Rollout == "" {
+			continue
+		}
+		if e.outcome == nil && e.op.Rollout == r.rollout {
+			e.outcome = r.rolloutOutcome
+		}
+		if e.outcome == nil || r.runner(e) != model.NoNode {
 			continue
 		}
 		op := proto.CloneOf(e.op)
-		setProgress(op, r.rolloutOutcome)
+		setProgress(op, e.outcome)
 		op.Ended = timestamppb.Now()
 		op.Revision++
 		r.entries[id] = &entry{op: op, stored: time.Now()}
@@ -240,7 +242,7 @@ func (r *Registry) endAbandonedRollout() {
 
 // announce wakes those who wait for a change, and drops the oldest records.
 func (r *Registry) announce() {
-	r.endAbandonedRollout()
+	r.settleRollouts()
 	close(r.changed)
 	r.changed = make(chan struct{})
 
