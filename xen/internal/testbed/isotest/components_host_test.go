@@ -160,6 +160,10 @@ func (r *trial) bootWithMoreFeatures(host *server) {
 func powerCut(r *trial) {
 	r.site.migrate(r.T, db, r.second)
 	r.site.migrate(r.T, win, r.second)
+	// A VM has one copy until the resync after its migration.
+	r.site.awaitStatus(r.T, "win is redundant on "+r.second.name, func(p poolStatus) bool {
+		return p.vm(win).RunsOn == r.second.name && p.vm(win).State == "REDUNDANT"
+	})
 	r.expectMirroredWrite(r.first)
 	r.site.holdfast(r.T, "protect lin ft --when-ready")
 	r.site.awaitHealth(r.T)
