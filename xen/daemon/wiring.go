@@ -224,8 +224,7 @@ func (p *parts) openCluster(cfg *Config) (err error) {
 	}
 	p.cluster, err = cluster.Open(cluster.Config{
 		Node: p.node, Events: p.events, Pool: cfg.Pool, Version: cfg.Version, State: cfg.State, Invitations: cfg.Invitations,
-		Founding: func() model.Order { return p.firstSettings(cfg) },
-		Clock:    cfg.Clock, Key: cfg.Key, Boot: cfg.Boot, Silence: cfg.Silence, Poll: cfg.Poll, Network: cfg.Network, Cable: cfg.Cable,
+		Clock: cfg.Clock, Key: cfg.Key, Boot: cfg.Boot, Silence: cfg.Silence, Poll: cfg.Poll, Network: cfg.Network, Cable: cfg.Cable,
 		Throttle: p.volumes.Throttle, Message: p.guests.Receive, Stream: stream, Recovery: p.guests.ServeRecovery,
 		Peers: cfg.Peers, HasGroup: func(name string) bool { return p.placement.Policies().HasGroup(name) },
 	})

@@ -46,7 +46,7 @@ func TestOutputLease(t *testing.T) {
 		require.NotContains(t, pool(t, 0).must("a", "modprobe veth; modprobe vxlan; /plug.test -test.v -test.run TestKernel"), "SKIP")
 	})
 	foundPatientPool(ok)
-	require.Regexp(t, "output-lease.*auto", ok("exec", "a", "holdfast settings"))
+	require.Regexp(t, "output-lease.*off", ok("exec", "a", "holdfast settings"))
 	ok("exec", "a", "holdfast settings output-lease=on")
 	t.Run("Bridge", func(t *testing.T) {
 		p := pool(t, 0)

@@ -38,7 +38,7 @@ func TestDoctorJudgesASimulatedPoolWithoutThisMachine(t *testing.T) {
 			"members": passed, "witness": passed, "links": passed, "mtu": passed, "versions": passed, "clocks": passed, "components": passed, "uefi": simulated,
 			"virtual-hardware": passed,
 			"dom0-memory":      simulated, "capacity": simulated, "write-cache": simulated, "free-space": simulated, "qualification": simulated,
-			"notifications": v1.Finding_WARNING, "drill": v1.Finding_ADVICE, "output-lease": simulated, "backups": v1.Finding_NOT_APPLICABLE,
+			"notifications": v1.Finding_WARNING, "drill": v1.Finding_ADVICE, "output-lease": passed, "backups": v1.Finding_NOT_APPLICABLE,
 		}, findings(t, p.W.Socket))
 
 		out, _, code := holdfast(t, p.A.Socket, "doctor")

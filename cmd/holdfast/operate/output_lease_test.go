@@ -45,8 +45,11 @@ func TestOutputLeaseFollowsTheSettingAndTheGuest(t *testing.T) {
 			return int(barriers.Load())
 		}
 
+		p.A.Await(redundant)
+		require.GreaterOrEqual(t, barriersForReplies(), replies, "barriers are the default")
+
 		change("settings", "output-lease=auto")
-		require.GreaterOrEqual(t, barriersForReplies(), replies, "these hosts are not known to be physical")
+		require.GreaterOrEqual(t, barriersForReplies(), replies, "auto means off")
 
 		change("settings", "output-lease=on")
 		require.Less(t, barriersForReplies(), 12, "two renewals a second")
@@ -64,5 +67,36 @@ func TestOutputLeaseFollowsTheSettingAndTheGuest(t *testing.T) {
 		leases.Store(0)
 		barriersForReplies()
 		require.Zero(t, leases.Load())
+	})
+}
+
+// A primary of an earlier release asks for leases under auto.
+func TestSecondaryGrantsALeaseOnlyIfLeasesAreOn(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		p := daemontest.Start(t)
+		var leases atomic.Int64
+		p.A.Stop()
+		p.A.Hooks.AlwaysLease = true
+		p.A.Hooks.Effect = func(e *model.Effect) {
+			if e.Kind == model.EffectLease {
+				leases.Add(1)
+			}
+		}
+		p.A.Start()
+		p.A.Await(func(s *v1.StatusResponse) bool { return s.Redundant })
+		p.A.Protect("db", "ha")
+		leasesUnder := func(value string) int64 {
+			succeeds(t, p.A, "settings", "output-lease="+value)
+			time.Sleep(5 * time.Second)
+			leases.Store(0)
+			for range 100 {
+				_, err := p.Network.Count(t.Context(), "db")
+				require.NoError(t, err)
+				time.Sleep(30 * time.Millisecond)
+			}
+			return leases.Load()
+		}
+		require.Zero(t, leasesUnder("auto"))
+		require.NotZero(t, leasesUnder("on"))
 	})
 }

@@ -7,7 +7,7 @@ var Table = []Setting{
 			"stalls for that long loses its VMs too. Each machine multiplies it by patience in its holdfast.toml."},
 	{Name: "output-lease", Scope: Pool, Type: oneOf("off", "auto", "on"), Default: "off",
 		Help: "Whether replies at levels ha and restart leave without waiting for the other host, which relies on the hosts' clocks. " +
-			"With auto, which a new pool is given, they do so between physical hosts."},
+			"The value auto means off."},
 	{Name: "move-copy-after", Scope: Pool, Type: duration("1m", "720h"), Default: "5m",
 		Help: "How long a VM waits for the host with its second copy, before a third host gets a full copy. Make it longer than " +
 			"a reboot of your hosts takes."},

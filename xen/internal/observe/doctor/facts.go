@@ -24,7 +24,6 @@ type facts struct {
 	Memory    memory  `json:"memory,omitzero"`
 	Storage   storage `json:"storage,omitzero"`
 	OldNBD    bool    `json:"oldNBD,omitempty"`   // see System
-	Physical  *bool   `json:"physical,omitempty"` // see IsPhysical; nil: the release has no output leases
 	GuestMTU  int     `json:"guestMTU,omitempty"` // see readGuestMTU; 0: not known
 
 	Qualification Qualification `json:"qualification,omitzero"`
@@ -76,7 +75,6 @@ func (c *Checker) gather(within time.Duration) (*facts, error) {
 	}
 	if system := c.cfg.System; system != nil {
 		f.Memory, f.OldNBD = readMemory(system), system.OldNBD()
-		f.Physical = new(IsPhysical(system))
 		f.Memory.Budget, f.Memory.BudgetUsed, _ = c.cfg.Budget.Usage()
 		f.Storage, err = share(ctx, &c.flights, "storage", func() (storage, error) { return readStorage(system, places), nil })
 		if err != nil {

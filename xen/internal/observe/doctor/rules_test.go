@@ -44,7 +44,6 @@ func healthyMember(name, role string, peers ...string) *member {
 	if role == "host" {
 		m.machine, m.capacityMiB = &hypervisor.Machine{Release: hypervisor.Release{Xen: "4.17.3", DeviceModel: "7.2.1"}, UEFI: true}, 8192
 		m.facts.Qualification = Qualification{Results: Results{Last: &Result{Passed: true}}}
-		m.facts.Physical = new(true)
 		m.facts.Memory = memory{Total: 4 << 30, Available: 3 << 30, Budget: 1 << 30}
 		m.facts.Storage.Stores = append(m.facts.Storage.Stores, store{Use: useCopies, Path: "/copies", Mount: "/copies", Drives: ssd, Free: 500 << 30, Total: 1 << 40})
 	}

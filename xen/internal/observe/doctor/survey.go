@@ -26,7 +26,7 @@ type survey struct {
 
 	notifies    bool   // mail or a webhook is configured
 	mailMissing string // the setting that a half-configured mail channel lacks
-	outputLease settings.OutputLease
+	outputLease bool
 	alerts      *v1.AlertStatusResponse
 }
 

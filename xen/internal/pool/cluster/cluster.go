@@ -37,8 +37,6 @@ type Config struct {
 	State   string // the folder for what must survive a power cut
 	// Invitations are those that the founder made before the pool existed.
 	Invitations []member.Invitation
-	// Founding returns what the founder still has to store before those, or a zero order. It is called in the loop.
-	Founding func() model.Order
 	// HasGroup, if set, reports whether a group of VMs has a name. It is called in the loop.
 	HasGroup func(name string) bool
 	// Peers are further addresses at which other members may be.

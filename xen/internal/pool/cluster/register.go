@@ -82,9 +82,6 @@ func (c *Cluster) nextOrder() model.Order {
 		return order
 	}
 	if len(c.cfg.Invitations) > 0 && n.Pool().Document(invitationsKey).Revision == 0 {
-		if order := c.cfg.Founding(); order.Kind != 0 {
-			return order
-		}
 		return n.Write(invitationsKey, c.cfg.Invitations)
 	}
 	if now := c.leavers(); !maps.Equal(now, n.Leavers()) {

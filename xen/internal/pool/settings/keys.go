@@ -40,7 +40,7 @@ func Parse(set map[string]string) Values {
 		Remote: Remote{Enabled: get("remote.enabled") == "on", Session: duration("remote.session")},
 		Zone:   time.Local,
 	}
-	v.OutputLease = OutputLease(get("output-lease"))
+	v.OutputLease = get("output-lease") == "on"
 	if set["move-copy-after"] != "" {
 		v.MoveCopyAfter = duration("move-copy-after")
 	}

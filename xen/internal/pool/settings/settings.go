@@ -29,25 +29,13 @@ type Values struct {
 	Zone   *time.Location
 	Remote Remote
 
-	OutputLease OutputLease
+	// OutputLease lets the output of VMs at levels ha and restart pass under a lease, instead of waiting for barriers.
+	OutputLease bool
 	// MoveCopyAfter is 0 unless it is set.
 	MoveCopyAfter time.Duration
 	// ProbeExempt are the guest networks that are not probed.
 	ProbeExempt []string
 }
-
-// OutputLease says which hosts let the output of VMs at levels ha and restart pass under a lease.
-type OutputLease string
-
-// The values of output-lease.
-const (
-	LeaseOff  OutputLease = "off"
-	LeaseAuto OutputLease = "auto"
-	LeaseOn   OutputLease = "on"
-)
-
-// Applies reports whether a host uses leases. physical says that it is known to be no virtual machine.
-func (l OutputLease) Applies(physical bool) bool { return l == LeaseOn || l == LeaseAuto && physical }
 
 // Mail says how mail is sent.
 type Mail struct {
