@@ -103,11 +103,9 @@ ISO_TESTS  ?= TestInstalledServers TestInstalledSnapshots TestInstalledWindowsSt
 UPDATE_TEST = TestInstalledUpdatesAndRepairs
 AS_ROOT     = $(if $(filter 0,$(shell id -u)),,$(SUDO))
 STATICCHECK = honnef.co/go/tools/cmd/staticcheck@v0.8.2
-APIDIFF     = golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f
-# The commit whose Go API must keep working, and where that API is cached. A shallow clone or a source archive lacks the commit.
+# The commit from which an upgrade must work. A shallow clone or a source archive lacks the commit.
 RELEASED    = $(shell sed -n 's/^Released commit: `\([0-9a-f]*\)`.*/\1/p' docs/dev/README.md)
 RELEASED_ISO = $(CURDIR)/out/released-$(RELEASED).iso
-RELEASED_API = $(CURDIR)/out/api/$(RELEASED)-$(shell $(GO) env GOVERSION)-$(lastword $(subst -, ,$(APIDIFF)))
 HAVE_RELEASED = git cat-file -e '$(RELEASED)^{commit}' 2>/dev/null
 NO_RELEASED = the released commit $(RELEASED) is not in this checkout (a shallow clone needs: git fetch --unshallow)
 
@@ -115,7 +113,7 @@ NO_RELEASED = the released commit $(RELEASED) is not in this checkout (a shallow
 HAVE_CC := $(shell command -v "$$($(GO) env CC)" >/dev/null 2>&1 && echo yes)
 
 .DEFAULT_GOAL := build
-.PHONY: cost-bench snapshot-bench help build try test-deps debian-test-deps browser-test browser-bench script-test script-lint package firmware firmware-deps iso iso-deps iso-test api reference certify campaign campaign-daemon campaign-coverage explore seeded overlay test test-all test-rest plain race bench ft-bench large-bench idle-bench import-deps disk-deps disk-test disk-bench portable apidiff lint fmt fuzz planted lab-deps lab-avx-deps lab lab-test lab-ci lab-baseline demo stock-deps stock-demo workload-deps workload-bench clean
+.PHONY: cost-bench snapshot-bench help build try test-deps debian-test-deps browser-test browser-bench script-test script-lint package firmware firmware-deps iso iso-deps iso-test api reference certify campaign campaign-daemon campaign-coverage explore seeded overlay test test-all test-rest plain race bench ft-bench large-bench idle-bench import-deps disk-deps disk-test disk-bench portable lint fmt fuzz planted lab-deps lab-avx-deps lab lab-test lab-ci lab-baseline demo stock-deps stock-demo workload-deps workload-bench clean
 
 FIRST_TARGETS = try build test lint demo package iso clean
 # Prints the targets whose names match $(1), with their descriptions.
@@ -299,21 +297,8 @@ large-bench: ## measure the pauses and the first copy's heap of a sparse 256 GiB
 portable: ## build the part of holdfast that proves for macOS and Windows; it is not run
 	@for system in darwin windows; do echo "build for $$system"; CGO_ENABLED=0 GOOS=$$system GOARCH=$(ARCH) $(GO) build -o /dev/null ./cmd/holdfast || exit 1; done
 
-apidiff: ## fail if the exported Go API has an incompatible change since the released commit
-	@[ -n "$(RELEASED)" ] || { echo "make apidiff: docs/dev/README.md names no released commit"; exit 1; }
-	@set -e; export CGO_ENABLED=0; api='$(RELEASED_API)'; \
-	if [ ! -f "$$api" ]; then \
-	  $(HAVE_RELEASED) || { echo "make apidiff: SKIPPED, compatibility is NOT checked: $(NO_RELEASED)"; exit 0; }; \
-	  tree=$$(mktemp -d); trap 'rm -rf "$$tree"' EXIT; mkdir -p out/api; \
-	  git archive $(RELEASED) | tar -x -C "$$tree"; \
-	  (cd "$$tree" && $(GO) run $(APIDIFF) -m -w "$$api.partial" holdfast); mv "$$api.partial" "$$api"; \
-	fi; \
-	changes=$$($(GO) run $(APIDIFF) -m -incompatible "$$api" holdfast 2>"$$api.log") || { cat "$$api.log"; exit 1; }; \
-	if [ -n "$$changes" ]; then echo "make apidiff: incompatible changes since $(RELEASED):"; echo "$$changes"; exit 1; fi; \
-	echo "make apidiff: no incompatible change since $(RELEASED)"
-
 # The tag browser only adds files, and planted replaces just two, so a single pass with them sees nearly all code.
-lint: portable apidiff script-lint ## check formatting, go vet, staticcheck, the types of the console's script and the Go API's compatibility
+lint: portable script-lint ## check formatting, go vet, staticcheck and the types of the console's script
 	@unformatted=$$(gofmt -l .); if [ -n "$$unformatted" ]; then echo "not formatted, run make fmt:"; echo "$$unformatted"; exit 1; fi
 	$(GO) vet -tags planted,browser ./...
 	$(GO) vet ./engine/planted ./engine/internal/hunt

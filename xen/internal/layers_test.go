@@ -48,7 +48,7 @@ func packages(t *testing.T) map[string]*build.Package {
 }
 
 func layerOf(folder string) string {
-	if folder == "archive" || folder == "vlan" { // the released API names their types, so they cannot move
+	if folder == "archive" || folder == "vlan" {
 		return "base"
 	}
 	layer, _, _ := strings.Cut(folder, "/")

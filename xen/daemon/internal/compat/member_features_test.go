@@ -1,6 +1,6 @@
 package compat
 
-// This file is compiled with member_test.go in the source tree of the latest release, but not in those of earlier ones.
+// Members of the latest release have this file too, but not those of earlier ones.
 
 import (
 	"context"
@@ -10,15 +10,20 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"holdfast/cmd/holdfast/operate"
+	"holdfast/xen/api"
+	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon"
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/hypervisor/memory"
+	"holdfast/xen/internal/base/atomicfile"
+	"holdfast/xen/internal/testbed/fakehelper"
 	"holdfast/xen/member"
 )
 
@@ -48,12 +53,16 @@ func destinations() member.Destinations {
 
 // These files are in a member's state folder.
 const (
-	loginFile        = "login.json"  // of the command line that runs there
-	systemFolder     = "system"      // what a qualification takes for the machine's root
-	unbootableSuffix = ".unbootable" // after the name of a guest that the host fails to boot
-	bootedSuffix     = ".booted"     // after the name of a guest: the configuration with which it was last booted here
-	measuredFile     = "measured"    // if it exists, the hypervisor says how much memory it has
-	writerFile       = "writer"      // the name of a guest on shared storage that the previous daemon was taking in
+	loginFile        = "login.json"    // of the command line that runs there
+	systemFolder     = "system"        // what a qualification takes for the machine's root
+	unbootableSuffix = ".unbootable"   // after the name of a guest that the host fails to boot
+	bootedSuffix     = ".booted"       // after the name of a guest: the configuration with which it was last booted here
+	measuredFile     = "measured"      // if it exists, the hypervisor says how much memory it has
+	writerFile       = "writer"        // the name of a guest on shared storage that the previous daemon was taking in
+	clockSuffix      = ".clock"        // after the name of a guest: the offset in seconds to which it sets its clock
+	helperFile       = "helper"        // if it exists, the host has a helper, and a security update is pending
+	installErrorFile = "uninstallable" // why that helper fails to install it
+	mountedFile      = "mounted"       // the address, user and password of the share that it has mounted
 )
 
 // powerCutRequest is the line with which a member asks the test to kill it, for a reset or to power off.
@@ -70,10 +79,29 @@ func init() {
 			cfg.Reset, cfg.PowerOff = requestPowerCut, requestPowerCut
 			cfg.RecoveryTestTime = time.Second
 			host.Load(checkBootable)
+			if _, err := os.Stat(helperFile); err == nil {
+				cfg.Helper = newHelper(s.Name)
+			}
 			if _, err := os.Stat(measuredFile); err == nil {
 				host.Change(func(m *hypervisor.Machine) { m.Memory = 2 * m.Free })
 			}
 		}
+	}
+}
+
+func newHelper(name string) api.Helper {
+	machine := fakehelper.New(name, func() { _ = requestPowerCut() })
+	machine.Release()
+	if why, err := os.ReadFile(installErrorFile); err == nil {
+		machine.Fail("install", string(why))
+	}
+	return func(ctx context.Context, request *v1.HelperRequest) (*v1.HelperResponse, error) {
+		for _, share := range request.GetMount().GetShares() {
+			if err := atomicfile.Replace(mountedFile, []byte(share.Address+" "+share.User+" "+share.Password)); err != nil {
+				return nil, err
+			}
+		}
+		return machine.Serve(ctx, request)
 	}
 }
 
@@ -127,7 +155,15 @@ func (h *sanHost) Create(ctx context.Context, definition hypervisor.Definition, 
 	if err := os.WriteFile(definition.Name+bootedSuffix, []byte(definition.Config), 0o600); err != nil {
 		return nil, err
 	}
-	return h.Host.Create(ctx, definition, remember)
+	domain, err := h.Host.Create(ctx, definition, remember)
+	if err != nil {
+		return nil, err
+	}
+	offset, _ := os.ReadFile(definition.Name + clockSuffix) // most guests have none
+	if seconds, parseErr := strconv.ParseInt(string(offset), 10, 64); parseErr == nil {
+		err = h.Guest(definition.Name).SetClockOffset(seconds)
+	}
+	return domain, err
 }
 
 func (*sanHost) IdentifyDisk(path string) (hypervisor.DiskIdentity, error) {

@@ -1,6 +1,6 @@
 package compat
 
-// This file is also compiled in the source tree of each release. So it may use only what the first one exports.
+// After a release, this file is compiled alone in its source tree. So it uses nothing of the other files.
 
 import (
 	"bufio"

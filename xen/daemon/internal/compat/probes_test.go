@@ -28,7 +28,7 @@ func init() {
 // TestProbesWithAReleasedPartner has a host with real bridges, whose partner sends no probes.
 func TestProbesWithAReleasedPartner(t *testing.T) {
 	t.Parallel()
-	released, today := releasedProgram(t), todaysProgram(t)
+	released, today := programOf(t, "f1f78d1d"), todaysProgram(t)
 	if !bridged.Inside() {
 		bridged.Rerun(t, "-test.run=^"+t.Name()+"$")
 		return

@@ -56,9 +56,7 @@ func programOf(t *testing.T, commit string) string {
 	}
 	var sources [][]byte
 	for _, name := range files {
-		source, err := os.ReadFile(name)
-		require.NoError(t, err)
-		sources = append(sources, source)
+		sources = append(sources, memberSource(t, commit, name))
 	}
 	cache, err := os.UserCacheDir()
 	if err != nil || os.MkdirAll(filepath.Join(cache, "holdfast"), 0o755) != nil {
@@ -83,6 +81,17 @@ func programOf(t *testing.T, commit string) string {
 	require.NoError(t, err, "the member does not compile with the release:\n%s", output)
 	require.NoError(t, os.Rename(partial, program))
 	return program
+}
+
+// memberSource returns a file of a release's member. It is the latest release's own, because today's need not compile there. Only for
+// storing that release's pools is it today's, which may then gain what a new situation needs.
+func memberSource(t *testing.T, commit, name string) []byte {
+	if !*store || commit != releasedCommit(t) {
+		return []byte(releasedSource(t, "xen/daemon/internal/compat/"+name))
+	}
+	source, err := os.ReadFile(name)
+	require.NoError(t, err)
+	return source
 }
 
 // skipWithout skips the test if a commit is not there.

@@ -38,8 +38,9 @@ func (p *pool) storeSettings() {
 	for _, command := range []string{
 		"settings output-lease=on alert.after=90s alert.repeat=2d alert.quiet=1h30m report.at=06:15",
 		"settings remote.enabled=on remote.session=3d remote.port=" + otherConsolePort,
+		"settings move-copy-after=20m probe-exempt=xenbr1,xenbr0.30",
 		"set a site=north", "set b site=north",
-		"set db group=clinic start-delay=1s start-timeout=5m",
+		"set db group=clinic start-delay=1s start-timeout=5m reset-if-silent=30m",
 		"set clinic level=ha apart=hosts second=same-site balance=on snapshot-expiry=30d",
 		"set a memory=0.5GB snapshot-reserve=50% repair=12h",
 	} {

@@ -39,6 +39,8 @@ var situations = []situation{
 	{name: "recovery-site", thirdHost: true, store: (*pool).storeRecoverySite, open: (*pool).openRecoverySite},
 	{name: "windows", store: (*pool).storeWindows, open: (*pool).openWindows},
 	{name: "refused-values", founder: "e5de4e84", store: (*pool).storeRefusedValues, open: (*pool).openRefusedValues},
+	{name: "stopped-update", store: (*pool).storeStoppedUpdate, open: (*pool).openStoppedUpdate},
+	{name: "guest-clock", store: (*pool).storeGuestClock, open: (*pool).openGuestClock},
 	{name: "settings", store: (*pool).storeSettings, open: (*pool).openSettings},
 }
 
