@@ -318,7 +318,7 @@ func (p *parts) openNetcheck(cfg *Config) {
 	if host := capability.Probes(cfg.Hypervisor); host != nil {
 		p.netcheck = netcheck.New(netcheck.Config{
 			Node: p.node, Cluster: p.cluster, Health: p.health, Uplink: p.guests.Uplink(), Host: host, Patience: cfg.patience(),
-			Local: p.bridges.Local, Site: func(member string) string { return p.placement.Policies().Host(member).Site },
+			Local: p.bridges.Local,
 		})
 	}
 }

@@ -100,9 +100,9 @@ func (m MAC) variant(number byte) MAC {
 // silentMembers names the members of this host's bond that receive no probes, or whose own do not arrive.
 func (p *Prober) silentMembers(n *network) (names []string) {
 	for _, m := range n.Members {
-		for id, path := range n.eachPath {
+		for _, path := range n.eachPath {
 			silent := path.memberMissed[m.Address] >= memberSilentAfter || slices.Contains(path.theirs.Unheard, m)
-			if silent && p.expects(id, path) && !path.verdict.isFault() {
+			if silent && path.partner && !path.verdict.isFault() {
 				names = append(names, m.Name)
 				break
 			}

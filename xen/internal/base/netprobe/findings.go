@@ -40,7 +40,7 @@ func (p *Prober) Findings() (all []Finding) {
 
 func (p *Prober) partnersWith(n *network, v Verdict) (partners model.NodeSet) {
 	for id, path := range n.eachPath {
-		if path.verdict == v && p.expects(id, path) {
+		if path.partner && path.verdict == v {
 			partners = partners.With(id)
 		}
 	}
@@ -65,7 +65,7 @@ func (p *Prober) Unjudged() map[model.VMID]bool {
 
 func (p *Prober) awaitsVerdict(n *network, partner model.NodeID) bool {
 	if path := n.paths[partner]; path != nil && path.partner {
-		return p.expects(partner, path) && !path.judged()
+		return !path.judged()
 	}
 	// If the partner has answered and there is still no path, the two have nothing to probe there.
 	peer := &p.peers[partner]

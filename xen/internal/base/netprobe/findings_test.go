@@ -33,9 +33,6 @@ func TestNewNetworkIsJudgedSoon(t *testing.T) {
 		"only for guests":    {change: func(*world) {}, onlyGuests: true, rounds: 1},
 		"an earlier release": {change: func(w *world) { w.b.released = true }, rounds: 1},
 		"exempt on one host": {change: func(w *world) { w.b.settings.Exempt = []string{"xenbr0.30"} }, rounds: 1},
-		"two sites": {rounds: 1, change: func(w *world) {
-			w.a.settings.OtherSite, w.b.settings.OtherSite, w.b.missingVLAN = model.Nodes(2), model.Nodes(1), 30
-		}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t, c.change)

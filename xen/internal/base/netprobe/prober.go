@@ -21,7 +21,6 @@ type Pool struct {
 	Period    time.Duration // of a round
 	VMs       map[model.VMID]VM
 	Heard     model.NodeSet // the other hosts that this one hears
-	OtherSite model.NodeSet // the hosts whose networks need not be connected to this one's
 	Referees  model.NodeSet // the members to ask over the management network
 	Exempt    []string      // bridges, or NetworkIDs
 	NoCarrier bool          // see Evidence
@@ -111,7 +110,7 @@ func (p *Prober) Round(pool Pool) (plan Plan) {
 		for id, path := range n.eachPath {
 			path.missed++
 			path.waiting++
-			if p.expects(id, path) && path.followBond(n.Members) {
+			if path.partner && path.followBond(n.Members) {
 				p.peers[id].news++
 			}
 		}
@@ -232,11 +231,6 @@ func (p *Prober) accept(n *network, frame []byte, through MAC) {
 	}
 }
 
-// expects reports whether probes have to pass on a path. Two sites may have separate networks of the same name.
-func (p *Prober) expects(id model.NodeID, path *path) bool {
-	return path.partner && (path.proven || !p.pool.OtherSite.Has(id))
-}
-
 // findTrouble returns the partners with which probes do not pass as they should.
 func (p *Prober) findTrouble(n *network) (with model.NodeSet) {
 	for id, path := range n.eachPath {
@@ -247,7 +241,7 @@ func (p *Prober) findTrouble(n *network) (with model.NodeSet) {
 		}
 		unheard := path.theirs.Trouble && path.theirs.Evidence.Reception != Good
 		recovering := path.trouble && path.reception != Good
-		trouble := p.expects(id, path) && (overdue || unheard || recovering || path.verdict.isFault())
+		trouble := path.partner && (overdue || unheard || recovering || path.verdict.isFault())
 		if trouble && !path.trouble {
 			n.inquiry.urgentAt = n.inquiry.age
 		}

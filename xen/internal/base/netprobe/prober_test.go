@@ -143,7 +143,6 @@ func TestNetworksThatNeedNotCarryProbes(t *testing.T) {
 		"only guests":   func(h *host) { h.attached[0].Uplinked = false },
 		"exempt VLAN":   func(h *host) { h.settings.Exempt = []string{"xenbr0.10"} },
 		"exempt bridge": func(h *host) { h.settings.Exempt = []string{"xenbr0"} },
-		"two sites":     func(h *host) { h.settings.OtherSite = h.settings.Heard },
 		"released peer": func(h *host) { h.released = h.id == 2 },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -161,7 +160,6 @@ func TestNetworksThatNeedNotCarryProbes(t *testing.T) {
 
 func TestStretchedNetworkWithOtherBridgeNames(t *testing.T) {
 	w := newWorld(t, referees["neighbour"], func(w *world) {
-		w.a.settings.OtherSite, w.b.settings.OtherSite = model.Nodes(2), model.Nodes(1)
 		w.b.attached[0].ID.Bridge, w.b.attached[1].ID.Bridge = "lan", "lan"
 	})
 	w.runHealthy(1)

@@ -79,12 +79,8 @@ func (c *Checker) readPool() facts {
 	address, _ := netip.ParseAddrPort(n.Member(self).Addresses[model.LinkManagement]) // without one, no uplink is shared
 	f.management = address.Addr()
 
-	site := c.cfg.Site(n.SelfName())
 	for id := range members.Hosts.All() {
 		f.names[id] = n.MemberName(id)
-		if c.cfg.Site(f.names[id]) != site {
-			f.OtherSite = f.OtherSite.With(id)
-		}
 		if f.Referees.Len() < hostReferees {
 			f.Referees = f.Referees.With(id)
 		}

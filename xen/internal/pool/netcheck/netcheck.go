@@ -33,9 +33,8 @@ type Config struct {
 	Host     netprobe.Host
 	Patience int // the machine's timeout multiplier
 
-	// Local returns a definition with this host's names for its bridges, and Site the site of a member. They are called in the loop.
+	// Local returns a definition with this host's names for its bridges. It is called in the loop.
 	Local func(hypervisor.Definition) hypervisor.Definition
-	Site  func(member string) string
 }
 
 // Checker probes the networks of one host.
