@@ -21,33 +21,70 @@ type candidate struct {
 	definition hypervisor.Definition
 	host       model.NodeID // its other home, if it has one
 	obstacle   string       // why this host could not boot it, if that is known without a check
-	off        bool         // no memory is kept free for it
+	off        bool         // its memory is judged by lacksMemory
 }
 
 // candidates returns them all. A VM that has a domain here needs no check.
 func (inv *Inventory) candidates() (all []candidate) {
-	self := inv.node.Self()
+	self, demand := inv.node.Self(), inv.memoryDemand()
 	for _, c := range inv.node.Pool().VMs() {
 		if !c.Off && c.Primary == self || !c.Homes.Has(self) || c.Level == model.LevelNone {
 			continue
 		}
 		if v := inv.cfg.Guests.Get(c.VM); v != nil && !v.State().Running && !v.State().Paused {
-			all = append(all, candidate{inv.withLocalBridges(c.VM, v.Definition()), c.Partner(self), cmp.Or(v.SharedFailure(), inv.tooLarge(&c)), c.Off})
+			all = append(all, candidate{inv.withLocalBridges(c.VM, v.Definition()), c.Partner(self), cmp.Or(v.SharedFailure(), inv.lacksMemory(&c, &demand)), c.Off})
 		}
 	}
 	return all
 }
 
-// tooLarge says that a VM that is off would not fit this host even if all others were stopped, or returns "".
-func (inv *Inventory) tooLarge(c *pool.Config) string {
-	if needed, capacity := inv.MemoryOf(c.VM), inv.Capacity(); c.Off && !inv.balloons && capacity != 0 && needed > capacity {
-		return fmt.Sprintf("it has %d MiB of memory for the pool's VMs, and the VM needs %d MiB", capacity, needed)
-	}
-	return ""
+// memoryDemand is how many MiB the running VMs need on this host.
+type memoryDemand struct {
+	now      uint64                    // its guests and twins
+	failOver [model.MaxNode + 1]uint64 // in addition, if that host fails
 }
 
-// inspectInterval is how often a host inspects itself, in case its software or its networks were changed.
-const inspectInterval = 10 * time.Minute
+func (inv *Inventory) memoryDemand() (d memoryDemand) {
+	self := inv.node.Self()
+	for _, c := range inv.node.Pool().VMs() {
+		switch {
+		case c.Off || !c.Homes.Has(self):
+		case c.Primary == self || c.Level == model.LevelFT:
+			d.now += uint64(inv.MemoryOf(c.VM))
+		case c.Level != model.LevelNone:
+			d.failOver[c.Primary] += uint64(inv.MemoryOf(c.VM))
+		}
+	}
+	return d
+}
+
+// lacksMemory says that a VM that is off could not be started here after its other host has failed, or returns "". It judges by the
+// capacity, because the memory of a guest that has just ended is not free yet.
+func (inv *Inventory) lacksMemory(c *pool.Config, demand *memoryDemand) string {
+	capacity := uint64(inv.Capacity())
+	if !c.Off || inv.balloons || capacity == 0 {
+		return ""
+	}
+	needed := uint64(inv.MemoryOf(c.VM))
+	taken := demand.now + demand.failOver[c.Partner(inv.node.Self())]
+	if taken+needed <= capacity {
+		return ""
+	}
+	text := fmt.Sprintf("it has %d MiB of memory for the pool's VMs, and the VM needs %d MiB", capacity, needed)
+	if taken > 0 {
+		text += fmt.Sprintf(" beside the %d MiB of those that run or would fail over there", taken)
+	}
+	return text
+}
+
+// inspectInterval returns how often a host inspects itself, in case its files, networks or free memory have changed. That costs a
+// command of the toolstack, so it is frequent only if redundancy depends on it.
+func inspectInterval(candidates []candidate) time.Duration {
+	if len(candidates) > 0 {
+		return 30 * time.Second
+	}
+	return 10 * time.Minute
+}
 
 // watchCandidates inspects this host periodically, and whenever its candidates change. The toolstack is slow, so nobody waits for that.
 func (inv *Inventory) watchCandidates() {
@@ -63,7 +100,7 @@ func (inv *Inventory) watchCandidates() {
 		if unbootable {
 			inv.Refresh(n.Context()) // so that the metrics show a repair even if nobody asks for the status
 		}
-		if inv.cfg.Hypervisor != nil && (due || time.Since(inspected) > inspectInterval || !slices.Equal(now, checked)) {
+		if inv.cfg.Hypervisor != nil && (due || time.Since(inspected) >= inspectInterval(now) || !slices.Equal(now, checked)) {
 			inv.answerMachine(n.Context(), "", &cluster.Reply{})
 			checked, inspected = now, time.Now()
 		}
