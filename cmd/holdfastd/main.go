@@ -177,9 +177,7 @@ func (p places) work(ctx context.Context, c member.Config, log *slog.Logger) err
 		if inDom0() && underSystemd() {
 			cfg.PowerOff = powerOffHost
 		}
-		if c.Disks.Folder != "" {
-			cfg.Disks = daemon.Disks{Folder: c.Disks.Folder, Sockets: p.run, Way: kernel.Way{}}
-		}
+		cfg.Disks = daemon.Disks{Folder: c.Disks.Folder, Way: kernel.Way{}}
 	}
 	cfg.Started = func(d *daemon.Daemon) {
 		server, err := api.Listen(filepath.Join(p.run, member.Socket), d.Operators(), log)

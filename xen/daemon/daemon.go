@@ -21,6 +21,7 @@ func Run(ctx context.Context, cfg Config) error {
 	if cfg.ToolstackAnswers != nil {
 		return runPassive(ctx, cfg)
 	}
+	cfg.defaultDisks()
 	d := &Daemon{}
 	defer d.close(&cfg)
 	if err := d.open(ctx, &cfg); err != nil {

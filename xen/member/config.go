@@ -89,7 +89,7 @@ const minCheckpointMiB, maxCheckpointMiB = 32, 1 << 20
 
 // Disks says where this host keeps copies of guests' disks.
 type Disks struct {
-	// Folder is for the copies that it makes; empty: it keeps none, and guests that are taken in keep their disks to themselves.
+	// Folder is for the copies that it makes; empty: disks in the state folder.
 	Folder string `toml:"folder,omitempty"`
 	// CompareDays is in how many days both copies of each disk are compared once. 0 means 7.
 	CompareDays int `toml:"compare-days,omitempty"`

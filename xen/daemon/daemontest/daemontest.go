@@ -377,7 +377,7 @@ func (m *Member) config() daemon.Config {
 	}
 	if m.identity.Role == member.Host {
 		cfg.GuestConfigs = m.configs()
-		cfg.Disks = daemon.Disks{Folder: filepath.Join(m.folder, "disks"), Sockets: m.folder, Devices: m.Devices, Way: m.Way}
+		cfg.Disks = daemon.Disks{Devices: m.Devices, Way: m.Way}
 	}
 	return cfg
 }

@@ -58,6 +58,7 @@ var (
 	BootFailed       = define("BOOT_FAILED", "{member} has repeatedly failed to boot {vm}.").resolvedBy("clear")
 	UnfitForFT       = define("UNFIT_FOR_FT", "The configuration of {vm}, or the processors of its hosts, do not suit level ft.")
 	UnmanagedDomain  = define("UNMANAGED_DOMAIN", "{vm} was started on {member} outside Holdfast.")
+	UnmirroredDisks  = define("UNMIRRORED_DISKS", "{vm} was protected without its disks.").resolvedBy("forget VM")
 	UnmanagedDevice  = define("UNMANAGED_DEVICE", "A device was attached to {vm} on {member} outside Holdfast.")
 	Asleep           = define("ASLEEP", "The guest of {vm} has suspended itself to RAM on {member}.")
 	GuestSilent      = define("GUEST_SILENT", "The guest agent of {vm} has stopped answering on {member}.")

@@ -64,10 +64,6 @@ func checkFreeSpace(s *survey, r *report) string {
 				least = st.Free
 			}
 		}
-		if m.isHost() && m.facts.Storage.Error == "" && !slices.ContainsFunc(m.facts.Storage.Stores, func(st store) bool { return st.Use == useCopies }) {
-			r.add(advice, about(m), "%s has no directory for copies, so it protects VMs without their disks.", m.Name).
-				remedy("Unless all disks are on shared storage, set disks.folder in its configuration file.")
-		}
 	}
 	if least < 0 {
 		return ""

@@ -204,7 +204,6 @@ func TestRulesForStorage(t *testing.T) {
 		{"nearly full", func(p plant) { p.copies().Free = 300 << 20 }, "WARNING free-space /copies on a", "df -h /copies"},
 		{"overcommitted", func(p plant) { p.copies().Holes = 600 << 30 }, "ADVICE free-space /copies on a", "df -h /copies"},
 		{"overcommitted and filling up", func(p plant) { p.copies().Holes, p.copies().Free = 600<<30, 50<<30 }, "WARNING free-space /copies on a", "df -h /copies"},
-		{"no directory for copies", func(p plant) { p.copies().Use = useDisk }, "ADVICE free-space a", ""},
 	})
 }
 

@@ -103,7 +103,25 @@ func (r *Reporter) hazard(c *pool.Config) string {
 	if r.hasHostCache(c) && c.Level != model.LevelNone {
 		return "has writes that complete in its host's page cache"
 	}
+	if r.hasUnmirroredDisks(c) {
+		return "has disks that are not mirrored"
+	}
 	return r.duplicateHazard(c.VM)
+}
+
+// hasUnmirroredDisks reports whether a VM was protected without its disks, as an earlier release did on a host without disks.folder.
+func (r *Reporter) hasUnmirroredDisks(c *pool.Config) bool {
+	if c.Level == model.LevelNone || c.Shared {
+		return false
+	}
+	spec := r.cfg.Inventory.Spec(c.VM)
+	return spec != nil && len(spec.Disks) > 0 && spec.Definition.Disks == nil
+}
+
+func describeUnmirroredDisks(vm string) todo.Item {
+	text := fmt.Sprintf("%s was protected without its disks, so a failover would lose its data. Run %s, and protect it again.",
+		vm, api.Command("forget", vm))
+	return todo.UnmirroredDisks.Item(vm, "", text)
 }
 
 // addOutsideChanges adds what was done to VMs without Holdfast: disks written from dom0, devices attached and domains created with xl.
@@ -122,6 +140,9 @@ func (w *view) addOutsideChanges(s *v1.StatusResponse) {
 		if hosts := w.UnmanagedOn(c.VM); !hosts.Empty() {
 			v.UnmanagedOn = w.node.MemberNames(hosts)
 			urgent = append(urgent, w.alarmItem(todo.UnmanagedDomain, &c, hosts, w.describeUnmanagedDomain))
+		}
+		if w.hasUnmirroredDisks(&c) {
+			urgent = append(urgent, describeUnmirroredDisks(v.Name))
 		}
 		v.Note = cmp.Or(w.facts.VMs[i].Hazard, v.Note)
 	}

@@ -27,7 +27,7 @@ type candidate struct {
 	autostart    string // the file that makes the host start the guest at boot, if any
 	autostartErr error
 
-	disks    *hypervisor.Disks // nil if it has none, or this host keeps none
+	disks    *hypervisor.Disks // nil if it has none
 	disksErr error
 
 	stale     string       // which data of a forgotten VM its disks lack; empty: none
@@ -57,7 +57,7 @@ func (m *protectCommands) inspectGuest(r *v1.Protect, level model.Level) *candid
 // inspectCandidate is inspectGuest, and also looks at the disks that are to be mirrored.
 func (m *protectCommands) inspectCandidate(r *v1.Protect, level model.Level) (*candidate, error) {
 	c := m.inspectGuest(r, level)
-	if c == nil || c.specErr != nil || m.cfg.Hypervisor == nil || len(c.spec.Disks) == 0 || m.cfg.Volumes.Folder() == "" {
+	if c == nil || c.specErr != nil || m.cfg.Hypervisor == nil || len(c.spec.Disks) == 0 {
 		return c, nil
 	}
 	var protected []hypervisor.Definition

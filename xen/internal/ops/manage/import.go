@@ -91,8 +91,6 @@ func (m *importCommands) locateImport(vm *newVM) error {
 	switch {
 	case m.cfg.Hypervisor == nil:
 		return refuse(model.CodeInvalid, "This member is the witness and runs no VMs. Run this command on a host.", "")
-	case m.cfg.Volumes.Folder() == "":
-		return refuse(model.CodeInvalid, "This host keeps no disks. Set disks.folder in its holdfast.toml.", "")
 	case vm.Folder == "" && !vm.Cancel:
 		vm.folder = m.stagingArea().New(vm.Vm)
 		return nil
