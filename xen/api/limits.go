@@ -32,6 +32,7 @@ var maxLength = byField(map[int]string{
 
 	maxWord: `AboutVM.vm AddRecovery.vm Apart.vms Apply.revision Backup.vm BridgeMap.names Configure.vm Configure.remove_nics
 		Configure.remove_disks CreateLinkRequest.user CreateLinkRequest.role DiscardCopy.vm DoRequest.expect DoRequest.retry_id ForceStart.vm Grow.vm
+		DoRequest.identities
 		Grow.disk HaltRequest.vm HaltRequest.stage HistoryRequest.vm Import.vm Import.level ImportDisk.name InviteRequest.role
 		InviteRequest.name InviteUserRequest.user InviteUserRequest.role KeepCopy.vm Migrate.vm MoveCopy.vm NewDisk.name Place.vm
 		Place.level PoolSettings.customized Protect.vm Protect.level ProtectGuest.vm ProtectGuest.level RemoveUserRequest.user
@@ -54,7 +55,7 @@ var maxLength = byField(map[int]string{
 		PasswordLogInRequest.password SetPasswordRequest.password SetPasswordRequest.current_password
 		RemovePasswordRequest.current_password ConfirmTOTPRequest.current_password
 		PollRequest.revision RedeemRequest.secret RestoreBackup.backup SetDestination.folder ExportSource.paths
-		DoRequest.root_password AddSSHKey.key`,
+		DoRequest.root_password AddSSHKey.key FromExport.accepted_problems`,
 
 	// Settings, and whatever may have the name of a member: earlier releases accepted any that the pool's log could store.
 	32 << 10: `PoolSettings.values CreateVM.on CreateVM.second NewVM.second

@@ -16,6 +16,7 @@ import (
 // was asked without it. No field belongs here that restricts an operation or changes its effect.
 var optionalFields = []protoreflect.FullName{
 	"holdfast.v1.Protect.config_is_default", "holdfast.v1.DoRequest.force", "holdfast.v1.DoRequest.retry_id",
+	"holdfast.v1.NewVM.connected",
 }
 
 // refusedField matches the error with which every release refuses a request that it cannot decode, before doing anything.

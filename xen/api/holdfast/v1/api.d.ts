@@ -239,11 +239,13 @@ declare namespace API {
     nics: ExportPreview_NIC[];
     disks: ImportDisk[];
     warnings: string[];
+    problems: string[];
   }
   interface ExportPreview_NIC {
     mac: string;
     network: string;
     unplugged: boolean;
+    needsNetwork: boolean;
   }
   interface ListMachinesRequest {
     member: string;
@@ -662,6 +664,7 @@ declare namespace API {
     moveBack: boolean;
     retryId: string;
     rootPassword: string;
+    identities: Record<string, string>;
     protect?: Protect;
     start?: AboutVM;
     stop?: AboutVM;
@@ -884,6 +887,7 @@ declare namespace API {
   interface Restore {
     vm: string;
     manifest: string;
+    discardPresent: boolean;
   }
   interface DiscardCopy {
     vm: string;
@@ -934,6 +938,7 @@ declare namespace API {
     source?: ExportSource;
     nics: number[];
     newIdentity: boolean;
+    acceptedProblems: string[];
   }
   interface ExportSource {
     upload: string;
@@ -956,6 +961,7 @@ declare namespace API {
     newIdentity: boolean;
     folder: string;
     cancel: boolean;
+    disconnected: boolean;
   }
   interface ImportDisk {
     name: string;
@@ -993,6 +999,7 @@ declare namespace API {
     permanent: boolean;
     revision: string;
     snapshots?: SnapshotIDs;
+    identities: Record<string, string>;
   }
   type DoResponse_State = "STATE_UNSPECIFIED" | "DONE" | "REFUSED" | "ACCEPTED" | "NOT_KNOWN" | "POSSIBLE";
   interface Event {
@@ -1065,6 +1072,7 @@ declare namespace API {
     level: string;
     second: string;
     disconnected: boolean;
+    connected: boolean;
   }
   interface CloneVM {
     vm: string;

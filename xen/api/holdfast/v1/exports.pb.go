@@ -123,6 +123,7 @@ type ExportPreview struct {
 	Nics          []*ExportPreview_NIC   `protobuf:"bytes,8,rep,name=nics,proto3" json:"nics,omitempty"`
 	Disks         []*ImportDisk          `protobuf:"bytes,9,rep,name=disks,proto3" json:"disks,omitempty"`
 	Warnings      []string               `protobuf:"bytes,10,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Problems      []string               `protobuf:"bytes,11,rep,name=problems,proto3" json:"problems,omitempty"` // those of the warnings that mean wrong or missing data; see FromExport.accepted_problems
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -227,6 +228,13 @@ func (x *ExportPreview) GetWarnings() []string {
 	return nil
 }
 
+func (x *ExportPreview) GetProblems() []string {
+	if x != nil {
+		return x.Problems
+	}
+	return nil
+}
+
 type BeginUploadRequest_File struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // without a folder
@@ -280,10 +288,12 @@ func (x *BeginUploadRequest_File) GetBytes() uint64 {
 }
 
 type ExportPreview_NIC struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Mac           string                 `protobuf:"bytes,1,opt,name=mac,proto3" json:"mac,omitempty"`
-	Network       string                 `protobuf:"bytes,2,opt,name=network,proto3" json:"network,omitempty"` // on the other hypervisor
-	Unplugged     bool                   `protobuf:"varint,3,opt,name=unplugged,proto3" json:"unplugged,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Mac       string                 `protobuf:"bytes,1,opt,name=mac,proto3" json:"mac,omitempty"`
+	Network   string                 `protobuf:"bytes,2,opt,name=network,proto3" json:"network,omitempty"` // on the other hypervisor
+	Unplugged bool                   `protobuf:"varint,3,opt,name=unplugged,proto3" json:"unplugged,omitempty"`
+	// Its network may have been a VLAN, or apart from the hosts' own. So it needs a bridge or a VLAN in CreateVM.
+	NeedsNetwork  bool `protobuf:"varint,4,opt,name=needs_network,json=needsNetwork,proto3" json:"needs_network,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -339,6 +349,13 @@ func (x *ExportPreview_NIC) GetUnplugged() bool {
 	return false
 }
 
+func (x *ExportPreview_NIC) GetNeedsNetwork() bool {
+	if x != nil {
+		return x.NeedsNetwork
+	}
+	return false
+}
+
 var File_holdfast_v1_exports_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_exports_proto_rawDesc = "" +
@@ -350,7 +367,7 @@ const file_holdfast_v1_exports_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\"\x18\n" +
 	"\x06Upload\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id\"\xa1\x03\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\"\xe2\x03\n" +
 	"\rExportPreview\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04uuid\x18\x02 \x01(\tR\x04uuid\x12\x0e\n" +
@@ -363,11 +380,13 @@ const file_holdfast_v1_exports_proto_rawDesc = "" +
 	"\x04nics\x18\b \x03(\v2\x1e.holdfast.v1.ExportPreview.NICR\x04nics\x12-\n" +
 	"\x05disks\x18\t \x03(\v2\x17.holdfast.v1.ImportDiskR\x05disks\x12\x1a\n" +
 	"\bwarnings\x18\n" +
-	" \x03(\tR\bwarnings\x1aO\n" +
+	" \x03(\tR\bwarnings\x12\x1a\n" +
+	"\bproblems\x18\v \x03(\tR\bproblems\x1at\n" +
 	"\x03NIC\x12\x10\n" +
 	"\x03mac\x18\x01 \x01(\tR\x03mac\x12\x18\n" +
 	"\anetwork\x18\x02 \x01(\tR\anetwork\x12\x1c\n" +
-	"\tunplugged\x18\x03 \x01(\bR\tunpluggedB\x0f\n" +
+	"\tunplugged\x18\x03 \x01(\bR\tunplugged\x12#\n" +
+	"\rneeds_network\x18\x04 \x01(\bR\fneedsNetworkB\x0f\n" +
 	"\r_clock_offset2\xee\x01\n" +
 	"\aExports\x12=\n" +
 	"\x05Begin\x12\x1f.holdfast.v1.BeginUploadRequest\x1a\x13.holdfast.v1.Upload\x121\n" +

@@ -3045,6 +3045,7 @@ type DoRequest struct {
 	// For stop, and for maintain of the responding member: undo the operation when that member's machine next boots.
 	UntilBoot bool `protobuf:"varint,7,opt,name=until_boot,json=untilBoot,proto3" json:"until_boot,omitempty"`
 	// For forget: release a disk that is out of date. For protect: accept a disk that was out of date when it was released.
+	// For restore and restore_backup: replace a VM's disks with the backup of a VM that has another UUID.
 	Force bool `protobuf:"varint,8,opt,name=force,proto3" json:"force,omitempty"`
 	// For stop, power_down and Configure.restart: how long the guest may take to shut down before it is powered off. The default is its shutdown-timeout.
 	ShutdownSeconds *uint32 `protobuf:"varint,9,opt,name=shutdown_seconds,json=shutdownSeconds,proto3,oneof" json:"shutdown_seconds,omitempty"`
@@ -3056,6 +3057,9 @@ type DoRequest struct {
 	// Root's password on the responding member. Whatever amounts to root's rights needs it, unless root asks over the member's socket:
 	// an update from a kit, an SSH key, and UseDisks.destroy.
 	RootPassword string `protobuf:"bytes,240,opt,name=root_password,json=rootPassword,proto3" json:"root_password,omitempty"`
+	// DoResponse.identities of the dry run or of an earlier attempt. The operation is refused if one of its names has since passed to
+	// another VM, member, snapshot, backup or disk.
+	Identities map[string]string `protobuf:"bytes,270,rep,name=identities,proto3" json:"identities,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Types that are valid to be assigned to Order:
 	//
 	//	*DoRequest_Protect
@@ -3232,6 +3236,13 @@ func (x *DoRequest) GetRootPassword() string {
 		return x.RootPassword
 	}
 	return ""
+}
+
+func (x *DoRequest) GetIdentities() map[string]string {
+	if x != nil {
+		return x.Identities
+	}
+	return nil
 }
 
 func (x *DoRequest) GetOrder() isDoRequest_Order {
@@ -5716,9 +5727,10 @@ type Restore struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Vm    string                 `protobuf:"bytes,1,opt,name=vm,proto3" json:"vm,omitempty"`
 	// For a dry run: the backup's manifest.json. An upload uses the one in the backup.
-	Manifest      string `protobuf:"bytes,2,opt,name=manifest,proto3" json:"manifest,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Manifest       string `protobuf:"bytes,2,opt,name=manifest,proto3" json:"manifest,omitempty"`
+	DiscardPresent bool   `protobuf:"varint,3,opt,name=discard_present,json=discardPresent,proto3" json:"discard_present,omitempty"` // as in RevertSnapshot
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Restore) Reset() {
@@ -5763,6 +5775,13 @@ func (x *Restore) GetManifest() string {
 		return x.Manifest
 	}
 	return ""
+}
+
+func (x *Restore) GetDiscardPresent() bool {
+	if x != nil {
+		return x.DiscardPresent
+	}
+	return false
 }
 
 // DiscardCopy discards the copy that a host has kept after a split brain. Writes that only this copy has are lost.
@@ -6258,12 +6277,13 @@ func (x *CreateVM) GetExport() *FromExport {
 
 // FromExport gives a new VM the disks and the identity of one that another hypervisor has exported. See the service Exports.
 type FromExport struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Source        *ExportSource          `protobuf:"bytes,1,opt,name=source,proto3" json:"source,omitempty"`
-	Nics          []uint32               `protobuf:"varint,2,rep,packed,name=nics,proto3" json:"nics,omitempty"`                           // those that it keeps, as places in ExportPreview.nics; CreateVM.bridges has an entry for each
-	NewIdentity   bool                   `protobuf:"varint,3,opt,name=new_identity,json=newIdentity,proto3" json:"new_identity,omitempty"` // it gets a new UUID and new MAC addresses
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Source           *ExportSource          `protobuf:"bytes,1,opt,name=source,proto3" json:"source,omitempty"`
+	Nics             []uint32               `protobuf:"varint,2,rep,packed,name=nics,proto3" json:"nics,omitempty"`                                         // those that it keeps, as places in ExportPreview.nics; CreateVM.bridges has an entry for each
+	NewIdentity      bool                   `protobuf:"varint,3,opt,name=new_identity,json=newIdentity,proto3" json:"new_identity,omitempty"`               // it gets a new UUID and new MAC addresses
+	AcceptedProblems []string               `protobuf:"bytes,4,rep,name=accepted_problems,json=acceptedProblems,proto3" json:"accepted_problems,omitempty"` // of ExportPreview.problems; it is refused if the export has any other
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *FromExport) Reset() {
@@ -6315,6 +6335,13 @@ func (x *FromExport) GetNewIdentity() bool {
 		return x.NewIdentity
 	}
 	return false
+}
+
+func (x *FromExport) GetAcceptedProblems() []string {
+	if x != nil {
+		return x.AcceptedProblems
+	}
+	return nil
 }
 
 // ExportSource is either a complete upload, or files of the host.
@@ -6493,6 +6520,7 @@ type Import struct {
 	NewIdentity   bool          `protobuf:"varint,6,opt,name=new_identity,json=newIdentity,proto3" json:"new_identity,omitempty"` // replace the UUID and the MAC addresses in config
 	Folder        string        `protobuf:"bytes,7,opt,name=folder,proto3" json:"folder,omitempty"`                               // from the answer to the first operation
 	Cancel        bool          `protobuf:"varint,8,opt,name=cancel,proto3" json:"cancel,omitempty"`                              // instead of the second operation, and after unlocking folder: remove the files, unless the pool has the VM
+	Disconnected  bool          `protobuf:"varint,9,opt,name=disconnected,proto3" json:"disconnected,omitempty"`                  // connect the NICs in config to no network
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6579,6 +6607,13 @@ func (x *Import) GetFolder() string {
 func (x *Import) GetCancel() bool {
 	if x != nil {
 		return x.Cancel
+	}
+	return false
+}
+
+func (x *Import) GetDisconnected() bool {
+	if x != nil {
+		return x.Disconnected
 	}
 	return false
 }
@@ -6847,11 +6882,13 @@ type DoResponse struct {
 	// It is empty for a dry run or a query, for a command that was refused before it began, and from an earlier release.
 	OperationId string `protobuf:"bytes,160,opt,name=operation_id,json=operationId,proto3" json:"operation_id,omitempty"`
 	// What a refusal is about, if it is about a VM or a member.
-	Vm            string       `protobuf:"bytes,161,opt,name=vm,proto3" json:"vm,omitempty"`
-	Member        string       `protobuf:"bytes,162,opt,name=member,proto3" json:"member,omitempty"`
-	Permanent     bool         `protobuf:"varint,163,opt,name=permanent,proto3" json:"permanent,omitempty"` // the refusal will not end by itself, although others with its code may
-	Revision      string       `protobuf:"bytes,240,opt,name=revision,proto3" json:"revision,omitempty"`    // of UseDisks, or the ID of the Rollout that the operation begins
-	Snapshots     *SnapshotIDs `protobuf:"bytes,220,opt,name=snapshots,proto3" json:"snapshots,omitempty"`  // in an answer to DeleteSnapshot with all: those that it means
+	Vm        string       `protobuf:"bytes,161,opt,name=vm,proto3" json:"vm,omitempty"`
+	Member    string       `protobuf:"bytes,162,opt,name=member,proto3" json:"member,omitempty"`
+	Permanent bool         `protobuf:"varint,163,opt,name=permanent,proto3" json:"permanent,omitempty"` // the refusal will not end by itself, although others with its code may
+	Revision  string       `protobuf:"bytes,240,opt,name=revision,proto3" json:"revision,omitempty"`    // of UseDisks, or the ID of the Rollout that the operation begins
+	Snapshots *SnapshotIDs `protobuf:"bytes,220,opt,name=snapshots,proto3" json:"snapshots,omitempty"`  // in an answer to DeleteSnapshot with all: those that it means
+	// If it is POSSIBLE or REFUSED: what the names in the request stood for. Send it back unchanged as DoRequest.identities.
+	Identities    map[string]string `protobuf:"bytes,270,rep,name=identities,proto3" json:"identities,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7001,6 +7038,13 @@ func (x *DoResponse) GetRevision() string {
 func (x *DoResponse) GetSnapshots() *SnapshotIDs {
 	if x != nil {
 		return x.Snapshots
+	}
+	return nil
+}
+
+func (x *DoResponse) GetIdentities() map[string]string {
+	if x != nil {
+		return x.Identities
 	}
 	return nil
 }
@@ -7730,7 +7774,8 @@ type NewVM struct {
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Level         string                 `protobuf:"bytes,2,opt,name=level,proto3" json:"level,omitempty"`                // none, restart, ha or ft; empty: none, or that in a backup which keeps its name
 	Second        string                 `protobuf:"bytes,3,opt,name=second,proto3" json:"second,omitempty"`              // the host for the second copy; empty: the pool chooses
-	Disconnected  bool                   `protobuf:"varint,4,opt,name=disconnected,proto3" json:"disconnected,omitempty"` // its NICs are connected to no network
+	Disconnected  bool                   `protobuf:"varint,4,opt,name=disconnected,proto3" json:"disconnected,omitempty"` // its NICs are connected to no network, which is the default under a new name
+	Connected     bool                   `protobuf:"varint,5,opt,name=connected,proto3" json:"connected,omitempty"`       // its NICs are on the networks of the original, whose IP addresses it has
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7789,6 +7834,13 @@ func (x *NewVM) GetSecond() string {
 func (x *NewVM) GetDisconnected() bool {
 	if x != nil {
 		return x.Disconnected
+	}
+	return false
+}
+
+func (x *NewVM) GetConnected() bool {
+	if x != nil {
+		return x.Connected
 	}
 	return false
 }
@@ -8574,7 +8626,7 @@ type Policies_Settings struct {
 
 func (x *Policies_Settings) Reset() {
 	*x = Policies_Settings{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[93]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8586,7 +8638,7 @@ func (x *Policies_Settings) String() string {
 func (*Policies_Settings) ProtoMessage() {}
 
 func (x *Policies_Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[93]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8624,7 +8676,7 @@ type Drill_Interruption struct {
 
 func (x *Drill_Interruption) Reset() {
 	*x = Drill_Interruption{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[98]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8636,7 +8688,7 @@ func (x *Drill_Interruption) String() string {
 func (*Drill_Interruption) ProtoMessage() {}
 
 func (x *Drill_Interruption) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[98]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8700,7 +8752,7 @@ type Backups_Stored struct {
 
 func (x *Backups_Stored) Reset() {
 	*x = Backups_Stored{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[99]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8712,7 +8764,7 @@ func (x *Backups_Stored) String() string {
 func (*Backups_Stored) ProtoMessage() {}
 
 func (x *Backups_Stored) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[99]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9061,7 +9113,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x10_disk_free_bytes\"*\n" +
 	"\x04Link\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02up\x18\x02 \x01(\bR\x02up\"\xd7\x1b\n" +
+	"\x02up\x18\x02 \x01(\bR\x02up\"\xdf\x1c\n" +
 	"\tDoRequest\x12\x19\n" +
 	"\border_id\x18\x01 \x01(\tR\aorderId\x12\x16\n" +
 	"\x06expect\x18\x02 \x01(\tR\x06expect\x12%\n" +
@@ -9075,7 +9127,10 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x10shutdown_seconds\x18\t \x01(\rH\x01R\x0fshutdownSeconds\x88\x01\x01\x12\x1c\n" +
 	"\tmove_back\x18\xa0\x01 \x01(\bR\bmoveBack\x12\x1a\n" +
 	"\bretry_id\x18\xa1\x01 \x01(\tR\aretryId\x12$\n" +
-	"\rroot_password\x18\xf0\x01 \x01(\tR\frootPassword\x120\n" +
+	"\rroot_password\x18\xf0\x01 \x01(\tR\frootPassword\x12G\n" +
+	"\n" +
+	"identities\x18\x8e\x02 \x03(\v2&.holdfast.v1.DoRequest.IdentitiesEntryR\n" +
+	"identities\x120\n" +
 	"\aprotect\x18\n" +
 	" \x01(\v2\x14.holdfast.v1.ProtectH\x00R\aprotect\x12,\n" +
 	"\x05start\x18\v \x01(\v2\x14.holdfast.v1.AboutVMH\x00R\x05start\x12*\n" +
@@ -9139,7 +9194,10 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"add_bridge\x18\xf4\x01 \x01(\v2\x16.holdfast.v1.AddBridgeH\x00R\taddBridge\x122\n" +
 	"\badd_link\x18\xf5\x01 \x01(\v2\x14.holdfast.v1.AddLinkH\x00R\aaddLink\x129\n" +
 	"\vadd_ssh_key\x18\xf6\x01 \x01(\v2\x16.holdfast.v1.AddSSHKeyH\x00R\taddSshKey\x125\n" +
-	"\aqualify\x18\xf7\x01 \x01(\v2\x18.holdfast.v1.AboutMemberH\x00R\aqualifyB\a\n" +
+	"\aqualify\x18\xf7\x01 \x01(\v2\x18.holdfast.v1.AboutMemberH\x00R\aqualify\x1a=\n" +
+	"\x0fIdentitiesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\a\n" +
 	"\x05orderB\x13\n" +
 	"\x11_shutdown_seconds\"\x99\x02\n" +
 	"\x03Set\x12\x12\n" +
@@ -9331,10 +9389,11 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x04host\x18\x04 \x01(\tR\x04host\x12\x1a\n" +
 	"\bverified\x18\x05 \x01(\bR\bverifiedB\n" +
 	"\n" +
-	"\b_percent\"5\n" +
+	"\b_percent\"^\n" +
 	"\aRestore\x12\x0e\n" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x1a\n" +
-	"\bmanifest\x18\x02 \x01(\tR\bmanifest\"-\n" +
+	"\bmanifest\x18\x02 \x01(\tR\bmanifest\x12'\n" +
+	"\x0fdiscard_present\x18\x03 \x01(\bR\x0ediscardPresent\"-\n" +
 	"\vDiscardCopy\x12\x0e\n" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x0e\n" +
 	"\x02on\x18\x02 \x01(\tR\x02on\"S\n" +
@@ -9378,12 +9437,13 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\n" +
 	"controller\x18\r \x01(\tR\n" +
 	"controller\x12/\n" +
-	"\x06export\x18\x0e \x01(\v2\x17.holdfast.v1.FromExportR\x06export\"v\n" +
+	"\x06export\x18\x0e \x01(\v2\x17.holdfast.v1.FromExportR\x06export\"\xa3\x01\n" +
 	"\n" +
 	"FromExport\x121\n" +
 	"\x06source\x18\x01 \x01(\v2\x19.holdfast.v1.ExportSourceR\x06source\x12\x12\n" +
 	"\x04nics\x18\x02 \x03(\rR\x04nics\x12!\n" +
-	"\fnew_identity\x18\x03 \x01(\bR\vnewIdentity\"<\n" +
+	"\fnew_identity\x18\x03 \x01(\bR\vnewIdentity\x12+\n" +
+	"\x11accepted_problems\x18\x04 \x03(\tR\x10acceptedProblems\"<\n" +
 	"\fExportSource\x12\x16\n" +
 	"\x06upload\x18\x01 \x01(\tR\x06upload\x12\x14\n" +
 	"\x05paths\x18\x02 \x03(\tR\x05paths\".\n" +
@@ -9393,7 +9453,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x03iso\x18\x02 \x01(\tR\x03iso\",\n" +
 	"\x06Reboot\x12\x0e\n" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x12\n" +
-	"\x04hard\x18\x02 \x01(\bR\x04hard\"\xe0\x01\n" +
+	"\x04hard\x18\x02 \x01(\bR\x04hard\"\x84\x02\n" +
 	"\x06Import\x12\x0e\n" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\tR\x05level\x12\x16\n" +
@@ -9402,7 +9462,8 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x05disks\x18\x05 \x03(\v2\x17.holdfast.v1.ImportDiskR\x05disks\x12!\n" +
 	"\fnew_identity\x18\x06 \x01(\bR\vnewIdentity\x12\x16\n" +
 	"\x06folder\x18\a \x01(\tR\x06folder\x12\x16\n" +
-	"\x06cancel\x18\b \x01(\bR\x06cancel\"Y\n" +
+	"\x06cancel\x18\b \x01(\bR\x06cancel\x12\"\n" +
+	"\fdisconnected\x18\t \x01(\bR\fdisconnected\"Y\n" +
 	"\n" +
 	"ImportDisk\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
@@ -9416,7 +9477,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\"%\n" +
 	"\vAboutMember\x12\x16\n" +
 	"\x06member\x18\x01 \x01(\tR\x06member\"\a\n" +
-	"\x05Clear\"\xc0\x05\n" +
+	"\x05Clear\"\xc9\x06\n" +
 	"\n" +
 	"DoResponse\x123\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x1d.holdfast.v1.DoResponse.StateR\x05state\x12\x12\n" +
@@ -9436,7 +9497,13 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x06member\x18\xa2\x01 \x01(\tR\x06member\x12\x1d\n" +
 	"\tpermanent\x18\xa3\x01 \x01(\bR\tpermanent\x12\x1b\n" +
 	"\brevision\x18\xf0\x01 \x01(\tR\brevision\x127\n" +
-	"\tsnapshots\x18\xdc\x01 \x01(\v2\x18.holdfast.v1.SnapshotIDsR\tsnapshots\"`\n" +
+	"\tsnapshots\x18\xdc\x01 \x01(\v2\x18.holdfast.v1.SnapshotIDsR\tsnapshots\x12H\n" +
+	"\n" +
+	"identities\x18\x8e\x02 \x03(\v2'.holdfast.v1.DoResponse.IdentitiesEntryR\n" +
+	"identities\x1a=\n" +
+	"\x0fIdentitiesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"`\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\b\n" +
 	"\x04DONE\x10\x01\x12\v\n" +
@@ -9511,12 +9578,13 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x0eRevertSnapshot\x12\x0e\n" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x1a\n" +
 	"\bsnapshot\x18\x02 \x01(\tR\bsnapshot\x12'\n" +
-	"\x0fdiscard_present\x18\x03 \x01(\bR\x0ediscardPresent\"m\n" +
+	"\x0fdiscard_present\x18\x03 \x01(\bR\x0ediscardPresent\"\x8b\x01\n" +
 	"\x05NewVM\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\tR\x05level\x12\x16\n" +
 	"\x06second\x18\x03 \x01(\tR\x06second\x12\"\n" +
-	"\fdisconnected\x18\x04 \x01(\bR\fdisconnected\"Y\n" +
+	"\fdisconnected\x18\x04 \x01(\bR\fdisconnected\x12\x1c\n" +
+	"\tconnected\x18\x05 \x01(\bR\tconnected\"Y\n" +
 	"\aCloneVM\x12\x0e\n" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x1a\n" +
 	"\bsnapshot\x18\x02 \x01(\tR\bsnapshot\x12\"\n" +
@@ -9605,7 +9673,7 @@ func file_holdfast_v1_pool_proto_rawDescGZIP() []byte {
 }
 
 var file_holdfast_v1_pool_proto_enumTypes = make([]protoimpl.EnumInfo, 11)
-var file_holdfast_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 102)
+var file_holdfast_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 104)
 var file_holdfast_v1_pool_proto_goTypes = []any{
 	(PowerDownState_Phase)(0),     // 0: holdfast.v1.PowerDownState.Phase
 	(VM_State)(0),                 // 1: holdfast.v1.VM.State
@@ -9710,20 +9778,22 @@ var file_holdfast_v1_pool_proto_goTypes = []any{
 	nil,                           // 100: holdfast.v1.Recovery.BridgesEntry
 	nil,                           // 101: holdfast.v1.BridgeMap.NamesEntry
 	nil,                           // 102: holdfast.v1.Member.AddressesEntry
-	nil,                           // 103: holdfast.v1.Set.PolicyEntry
-	(*Policies_Settings)(nil),     // 104: holdfast.v1.Policies.Settings
-	nil,                           // 105: holdfast.v1.Policies.HostsEntry
-	nil,                           // 106: holdfast.v1.Policies.GroupsEntry
-	nil,                           // 107: holdfast.v1.Policies.VmsEntry
-	nil,                           // 108: holdfast.v1.Policies.Settings.ValuesEntry
-	(*Drill_Interruption)(nil),    // 109: holdfast.v1.Drill.Interruption
-	(*Backups_Stored)(nil),        // 110: holdfast.v1.Backups.Stored
-	nil,                           // 111: holdfast.v1.VMSnapshot.MissingEntry
-	nil,                           // 112: holdfast.v1.AddLink.NicsEntry
-	(*timestamppb.Timestamp)(nil), // 113: google.protobuf.Timestamp
+	nil,                           // 103: holdfast.v1.DoRequest.IdentitiesEntry
+	nil,                           // 104: holdfast.v1.Set.PolicyEntry
+	(*Policies_Settings)(nil),     // 105: holdfast.v1.Policies.Settings
+	nil,                           // 106: holdfast.v1.Policies.HostsEntry
+	nil,                           // 107: holdfast.v1.Policies.GroupsEntry
+	nil,                           // 108: holdfast.v1.Policies.VmsEntry
+	nil,                           // 109: holdfast.v1.Policies.Settings.ValuesEntry
+	(*Drill_Interruption)(nil),    // 110: holdfast.v1.Drill.Interruption
+	(*Backups_Stored)(nil),        // 111: holdfast.v1.Backups.Stored
+	nil,                           // 112: holdfast.v1.DoResponse.IdentitiesEntry
+	nil,                           // 113: holdfast.v1.VMSnapshot.MissingEntry
+	nil,                           // 114: holdfast.v1.AddLink.NicsEntry
+	(*timestamppb.Timestamp)(nil), // 115: google.protobuf.Timestamp
 }
 var file_holdfast_v1_pool_proto_depIdxs = []int32{
-	113, // 0: holdfast.v1.StatusResponse.as_of:type_name -> google.protobuf.Timestamp
+	115, // 0: holdfast.v1.StatusResponse.as_of:type_name -> google.protobuf.Timestamp
 	25,  // 1: holdfast.v1.StatusResponse.vms:type_name -> holdfast.v1.VM
 	35,  // 2: holdfast.v1.StatusResponse.members:type_name -> holdfast.v1.Member
 	24,  // 3: holdfast.v1.StatusResponse.settings:type_name -> holdfast.v1.PoolSettings
@@ -9736,7 +9806,7 @@ var file_holdfast_v1_pool_proto_depIdxs = []int32{
 	19,  // 10: holdfast.v1.StatusResponse.activities:type_name -> holdfast.v1.Activity
 	94,  // 11: holdfast.v1.StatusResponse.rollout:type_name -> holdfast.v1.Rollout
 	0,   // 12: holdfast.v1.PowerDownState.phase:type_name -> holdfast.v1.PowerDownState.Phase
-	113, // 13: holdfast.v1.PowerDownState.time:type_name -> google.protobuf.Timestamp
+	115, // 13: holdfast.v1.PowerDownState.time:type_name -> google.protobuf.Timestamp
 	99,  // 14: holdfast.v1.PoolSettings.values:type_name -> holdfast.v1.PoolSettings.ValuesEntry
 	1,   // 15: holdfast.v1.VM.state:type_name -> holdfast.v1.VM.State
 	33,  // 16: holdfast.v1.VM.disks:type_name -> holdfast.v1.Disk
@@ -9748,9 +9818,9 @@ var file_holdfast_v1_pool_proto_depIdxs = []int32{
 	82,  // 22: holdfast.v1.VM.snapshots:type_name -> holdfast.v1.VMSnapshot
 	31,  // 23: holdfast.v1.VM.migration:type_name -> holdfast.v1.Migration
 	26,  // 24: holdfast.v1.VM.copies:type_name -> holdfast.v1.DiskCopy
-	113, // 25: holdfast.v1.DiskCopy.verified:type_name -> google.protobuf.Timestamp
+	115, // 25: holdfast.v1.DiskCopy.verified:type_name -> google.protobuf.Timestamp
 	2,   // 26: holdfast.v1.Recovery.state:type_name -> holdfast.v1.Recovery.State
-	113, // 27: holdfast.v1.Recovery.complete_until:type_name -> google.protobuf.Timestamp
+	115, // 27: holdfast.v1.Recovery.complete_until:type_name -> google.protobuf.Timestamp
 	100, // 28: holdfast.v1.Recovery.bridges:type_name -> holdfast.v1.Recovery.BridgesEntry
 	29,  // 29: holdfast.v1.AddRecovery.bridges:type_name -> holdfast.v1.BridgeMap
 	101, // 30: holdfast.v1.BridgeMap.names:type_name -> holdfast.v1.BridgeMap.NamesEntry
@@ -9759,129 +9829,131 @@ var file_holdfast_v1_pool_proto_depIdxs = []int32{
 	36,  // 33: holdfast.v1.Member.links:type_name -> holdfast.v1.Link
 	5,   // 34: holdfast.v1.Member.vote:type_name -> holdfast.v1.Member.Vote
 	102, // 35: holdfast.v1.Member.addresses:type_name -> holdfast.v1.Member.AddressesEntry
-	63,  // 36: holdfast.v1.DoRequest.protect:type_name -> holdfast.v1.Protect
-	73,  // 37: holdfast.v1.DoRequest.start:type_name -> holdfast.v1.AboutVM
-	73,  // 38: holdfast.v1.DoRequest.stop:type_name -> holdfast.v1.AboutVM
-	73,  // 39: holdfast.v1.DoRequest.forget:type_name -> holdfast.v1.AboutVM
-	47,  // 40: holdfast.v1.DoRequest.migrate:type_name -> holdfast.v1.Migrate
-	74,  // 41: holdfast.v1.DoRequest.maintain:type_name -> holdfast.v1.AboutMember
-	74,  // 42: holdfast.v1.DoRequest.resume:type_name -> holdfast.v1.AboutMember
-	75,  // 43: holdfast.v1.DoRequest.clear:type_name -> holdfast.v1.Clear
-	74,  // 44: holdfast.v1.DoRequest.leave:type_name -> holdfast.v1.AboutMember
-	54,  // 45: holdfast.v1.DoRequest.move_copy:type_name -> holdfast.v1.MoveCopy
-	74,  // 46: holdfast.v1.DoRequest.declare_dead:type_name -> holdfast.v1.AboutMember
-	55,  // 47: holdfast.v1.DoRequest.force_start:type_name -> holdfast.v1.ForceStart
-	70,  // 48: holdfast.v1.DoRequest.import_vm:type_name -> holdfast.v1.Import
-	65,  // 49: holdfast.v1.DoRequest.create_vm:type_name -> holdfast.v1.CreateVM
-	68,  // 50: holdfast.v1.DoRequest.change_disc:type_name -> holdfast.v1.ChangeDisc
-	69,  // 51: holdfast.v1.DoRequest.reboot:type_name -> holdfast.v1.Reboot
-	73,  // 52: holdfast.v1.DoRequest.delete_vm:type_name -> holdfast.v1.AboutVM
-	48,  // 53: holdfast.v1.DoRequest.grow:type_name -> holdfast.v1.Grow
-	56,  // 54: holdfast.v1.DoRequest.keep_copy:type_name -> holdfast.v1.KeepCopy
-	57,  // 55: holdfast.v1.DoRequest.backup:type_name -> holdfast.v1.Backup
-	59,  // 56: holdfast.v1.DoRequest.restore:type_name -> holdfast.v1.Restore
-	89,  // 57: holdfast.v1.DoRequest.store_backup:type_name -> holdfast.v1.StoreBackup
-	90,  // 58: holdfast.v1.DoRequest.restore_backup:type_name -> holdfast.v1.RestoreBackup
-	91,  // 59: holdfast.v1.DoRequest.set_destination:type_name -> holdfast.v1.SetDestination
-	83,  // 60: holdfast.v1.DoRequest.take_snapshot:type_name -> holdfast.v1.TakeSnapshot
-	84,  // 61: holdfast.v1.DoRequest.delete_snapshot:type_name -> holdfast.v1.DeleteSnapshot
-	86,  // 62: holdfast.v1.DoRequest.revert_snapshot:type_name -> holdfast.v1.RevertSnapshot
-	88,  // 63: holdfast.v1.DoRequest.clone_vm:type_name -> holdfast.v1.CloneVM
-	60,  // 64: holdfast.v1.DoRequest.discard_copy:type_name -> holdfast.v1.DiscardCopy
-	61,  // 65: holdfast.v1.DoRequest.claim:type_name -> holdfast.v1.Claim
-	62,  // 66: holdfast.v1.DoRequest.unclaim:type_name -> holdfast.v1.Unclaim
-	38,  // 67: holdfast.v1.DoRequest.set:type_name -> holdfast.v1.Set
-	24,  // 68: holdfast.v1.DoRequest.settings:type_name -> holdfast.v1.PoolSettings
-	40,  // 69: holdfast.v1.DoRequest.apart:type_name -> holdfast.v1.Apart
-	43,  // 70: holdfast.v1.DoRequest.apply:type_name -> holdfast.v1.Apply
-	45,  // 71: holdfast.v1.DoRequest.place:type_name -> holdfast.v1.Place
-	28,  // 72: holdfast.v1.DoRequest.add_recovery:type_name -> holdfast.v1.AddRecovery
-	73,  // 73: holdfast.v1.DoRequest.remove_recovery:type_name -> holdfast.v1.AboutVM
-	73,  // 74: holdfast.v1.DoRequest.test_recovery:type_name -> holdfast.v1.AboutVM
-	73,  // 75: holdfast.v1.DoRequest.fail_over:type_name -> holdfast.v1.AboutVM
-	73,  // 76: holdfast.v1.DoRequest.fail_back:type_name -> holdfast.v1.AboutVM
-	73,  // 77: holdfast.v1.DoRequest.show_config:type_name -> holdfast.v1.AboutVM
-	50,  // 78: holdfast.v1.DoRequest.configure:type_name -> holdfast.v1.Configure
-	63,  // 79: holdfast.v1.DoRequest.protect_shared:type_name -> holdfast.v1.Protect
-	64,  // 80: holdfast.v1.DoRequest.protect_guest:type_name -> holdfast.v1.ProtectGuest
-	41,  // 81: holdfast.v1.DoRequest.mute:type_name -> holdfast.v1.Mute
-	22,  // 82: holdfast.v1.DoRequest.power_down:type_name -> holdfast.v1.PowerDown
-	74,  // 83: holdfast.v1.DoRequest.drop_twins:type_name -> holdfast.v1.AboutMember
-	74,  // 84: holdfast.v1.DoRequest.drill:type_name -> holdfast.v1.AboutMember
-	74,  // 85: holdfast.v1.DoRequest.restart_daemon:type_name -> holdfast.v1.AboutMember
-	93,  // 86: holdfast.v1.DoRequest.update:type_name -> holdfast.v1.Update
-	74,  // 87: holdfast.v1.DoRequest.reboot_member:type_name -> holdfast.v1.AboutMember
-	95,  // 88: holdfast.v1.DoRequest.use_disks:type_name -> holdfast.v1.UseDisks
-	96,  // 89: holdfast.v1.DoRequest.add_bridge:type_name -> holdfast.v1.AddBridge
-	97,  // 90: holdfast.v1.DoRequest.add_link:type_name -> holdfast.v1.AddLink
-	98,  // 91: holdfast.v1.DoRequest.add_ssh_key:type_name -> holdfast.v1.AddSSHKey
-	74,  // 92: holdfast.v1.DoRequest.qualify:type_name -> holdfast.v1.AboutMember
-	103, // 93: holdfast.v1.Set.policy:type_name -> holdfast.v1.Set.PolicyEntry
-	105, // 94: holdfast.v1.Policies.hosts:type_name -> holdfast.v1.Policies.HostsEntry
-	106, // 95: holdfast.v1.Policies.groups:type_name -> holdfast.v1.Policies.GroupsEntry
-	107, // 96: holdfast.v1.Policies.vms:type_name -> holdfast.v1.Policies.VmsEntry
-	40,  // 97: holdfast.v1.Policies.apart:type_name -> holdfast.v1.Apart
-	113, // 98: holdfast.v1.Muted.until:type_name -> google.protobuf.Timestamp
-	3,   // 99: holdfast.v1.Migrate.method:type_name -> holdfast.v1.Migration.Method
-	113, // 100: holdfast.v1.Drill.time:type_name -> google.protobuf.Timestamp
-	6,   // 101: holdfast.v1.Drill.state:type_name -> holdfast.v1.Drill.State
-	109, // 102: holdfast.v1.Drill.vms:type_name -> holdfast.v1.Drill.Interruption
-	7,   // 103: holdfast.v1.Drill.notification:type_name -> holdfast.v1.Drill.Notification
-	52,  // 104: holdfast.v1.Configure.add_disks:type_name -> holdfast.v1.NewDisk
-	51,  // 105: holdfast.v1.Configure.set_nics:type_name -> holdfast.v1.NICChange
-	34,  // 106: holdfast.v1.Configuration.nics:type_name -> holdfast.v1.NIC
-	33,  // 107: holdfast.v1.Configuration.disks:type_name -> holdfast.v1.Disk
-	110, // 108: holdfast.v1.Backups.last:type_name -> holdfast.v1.Backups.Stored
-	113, // 109: holdfast.v1.Backups.next:type_name -> google.protobuf.Timestamp
-	113, // 110: holdfast.v1.Backups.verified:type_name -> google.protobuf.Timestamp
-	66,  // 111: holdfast.v1.CreateVM.export:type_name -> holdfast.v1.FromExport
-	67,  // 112: holdfast.v1.FromExport.source:type_name -> holdfast.v1.ExportSource
-	71,  // 113: holdfast.v1.Import.disks:type_name -> holdfast.v1.ImportDisk
-	8,   // 114: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
-	72,  // 115: holdfast.v1.DoResponse.staged:type_name -> holdfast.v1.Staged
-	44,  // 116: holdfast.v1.DoResponse.policy_plan:type_name -> holdfast.v1.PolicyPlan
-	46,  // 117: holdfast.v1.DoResponse.placement:type_name -> holdfast.v1.Placement
-	53,  // 118: holdfast.v1.DoResponse.config:type_name -> holdfast.v1.Configuration
-	85,  // 119: holdfast.v1.DoResponse.snapshots:type_name -> holdfast.v1.SnapshotIDs
-	113, // 120: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
-	9,   // 121: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
-	113, // 122: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
-	77,  // 123: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
-	18,  // 124: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
-	77,  // 125: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
-	113, // 126: holdfast.v1.VMSnapshot.time:type_name -> google.protobuf.Timestamp
-	113, // 127: holdfast.v1.VMSnapshot.expires:type_name -> google.protobuf.Timestamp
-	111, // 128: holdfast.v1.VMSnapshot.missing:type_name -> holdfast.v1.VMSnapshot.MissingEntry
-	85,  // 129: holdfast.v1.DeleteSnapshot.confirmed:type_name -> holdfast.v1.SnapshotIDs
-	87,  // 130: holdfast.v1.CloneVM.as:type_name -> holdfast.v1.NewVM
-	87,  // 131: holdfast.v1.RestoreBackup.as:type_name -> holdfast.v1.NewVM
-	10,  // 132: holdfast.v1.Rollout.state:type_name -> holdfast.v1.Rollout.State
-	113, // 133: holdfast.v1.Rollout.time:type_name -> google.protobuf.Timestamp
-	112, // 134: holdfast.v1.AddLink.nics:type_name -> holdfast.v1.AddLink.NicsEntry
-	108, // 135: holdfast.v1.Policies.Settings.values:type_name -> holdfast.v1.Policies.Settings.ValuesEntry
-	104, // 136: holdfast.v1.Policies.HostsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	104, // 137: holdfast.v1.Policies.GroupsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	104, // 138: holdfast.v1.Policies.VmsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	113, // 139: holdfast.v1.Backups.Stored.time:type_name -> google.protobuf.Timestamp
-	17,  // 140: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
-	37,  // 141: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
-	78,  // 142: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
-	80,  // 143: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
-	15,  // 144: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
-	11,  // 145: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
-	13,  // 146: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
-	18,  // 147: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
-	76,  // 148: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
-	79,  // 149: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
-	81,  // 150: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
-	16,  // 151: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
-	12,  // 152: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
-	14,  // 153: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
-	147, // [147:154] is the sub-list for method output_type
-	140, // [140:147] is the sub-list for method input_type
-	140, // [140:140] is the sub-list for extension type_name
-	140, // [140:140] is the sub-list for extension extendee
-	0,   // [0:140] is the sub-list for field type_name
+	103, // 36: holdfast.v1.DoRequest.identities:type_name -> holdfast.v1.DoRequest.IdentitiesEntry
+	63,  // 37: holdfast.v1.DoRequest.protect:type_name -> holdfast.v1.Protect
+	73,  // 38: holdfast.v1.DoRequest.start:type_name -> holdfast.v1.AboutVM
+	73,  // 39: holdfast.v1.DoRequest.stop:type_name -> holdfast.v1.AboutVM
+	73,  // 40: holdfast.v1.DoRequest.forget:type_name -> holdfast.v1.AboutVM
+	47,  // 41: holdfast.v1.DoRequest.migrate:type_name -> holdfast.v1.Migrate
+	74,  // 42: holdfast.v1.DoRequest.maintain:type_name -> holdfast.v1.AboutMember
+	74,  // 43: holdfast.v1.DoRequest.resume:type_name -> holdfast.v1.AboutMember
+	75,  // 44: holdfast.v1.DoRequest.clear:type_name -> holdfast.v1.Clear
+	74,  // 45: holdfast.v1.DoRequest.leave:type_name -> holdfast.v1.AboutMember
+	54,  // 46: holdfast.v1.DoRequest.move_copy:type_name -> holdfast.v1.MoveCopy
+	74,  // 47: holdfast.v1.DoRequest.declare_dead:type_name -> holdfast.v1.AboutMember
+	55,  // 48: holdfast.v1.DoRequest.force_start:type_name -> holdfast.v1.ForceStart
+	70,  // 49: holdfast.v1.DoRequest.import_vm:type_name -> holdfast.v1.Import
+	65,  // 50: holdfast.v1.DoRequest.create_vm:type_name -> holdfast.v1.CreateVM
+	68,  // 51: holdfast.v1.DoRequest.change_disc:type_name -> holdfast.v1.ChangeDisc
+	69,  // 52: holdfast.v1.DoRequest.reboot:type_name -> holdfast.v1.Reboot
+	73,  // 53: holdfast.v1.DoRequest.delete_vm:type_name -> holdfast.v1.AboutVM
+	48,  // 54: holdfast.v1.DoRequest.grow:type_name -> holdfast.v1.Grow
+	56,  // 55: holdfast.v1.DoRequest.keep_copy:type_name -> holdfast.v1.KeepCopy
+	57,  // 56: holdfast.v1.DoRequest.backup:type_name -> holdfast.v1.Backup
+	59,  // 57: holdfast.v1.DoRequest.restore:type_name -> holdfast.v1.Restore
+	89,  // 58: holdfast.v1.DoRequest.store_backup:type_name -> holdfast.v1.StoreBackup
+	90,  // 59: holdfast.v1.DoRequest.restore_backup:type_name -> holdfast.v1.RestoreBackup
+	91,  // 60: holdfast.v1.DoRequest.set_destination:type_name -> holdfast.v1.SetDestination
+	83,  // 61: holdfast.v1.DoRequest.take_snapshot:type_name -> holdfast.v1.TakeSnapshot
+	84,  // 62: holdfast.v1.DoRequest.delete_snapshot:type_name -> holdfast.v1.DeleteSnapshot
+	86,  // 63: holdfast.v1.DoRequest.revert_snapshot:type_name -> holdfast.v1.RevertSnapshot
+	88,  // 64: holdfast.v1.DoRequest.clone_vm:type_name -> holdfast.v1.CloneVM
+	60,  // 65: holdfast.v1.DoRequest.discard_copy:type_name -> holdfast.v1.DiscardCopy
+	61,  // 66: holdfast.v1.DoRequest.claim:type_name -> holdfast.v1.Claim
+	62,  // 67: holdfast.v1.DoRequest.unclaim:type_name -> holdfast.v1.Unclaim
+	38,  // 68: holdfast.v1.DoRequest.set:type_name -> holdfast.v1.Set
+	24,  // 69: holdfast.v1.DoRequest.settings:type_name -> holdfast.v1.PoolSettings
+	40,  // 70: holdfast.v1.DoRequest.apart:type_name -> holdfast.v1.Apart
+	43,  // 71: holdfast.v1.DoRequest.apply:type_name -> holdfast.v1.Apply
+	45,  // 72: holdfast.v1.DoRequest.place:type_name -> holdfast.v1.Place
+	28,  // 73: holdfast.v1.DoRequest.add_recovery:type_name -> holdfast.v1.AddRecovery
+	73,  // 74: holdfast.v1.DoRequest.remove_recovery:type_name -> holdfast.v1.AboutVM
+	73,  // 75: holdfast.v1.DoRequest.test_recovery:type_name -> holdfast.v1.AboutVM
+	73,  // 76: holdfast.v1.DoRequest.fail_over:type_name -> holdfast.v1.AboutVM
+	73,  // 77: holdfast.v1.DoRequest.fail_back:type_name -> holdfast.v1.AboutVM
+	73,  // 78: holdfast.v1.DoRequest.show_config:type_name -> holdfast.v1.AboutVM
+	50,  // 79: holdfast.v1.DoRequest.configure:type_name -> holdfast.v1.Configure
+	63,  // 80: holdfast.v1.DoRequest.protect_shared:type_name -> holdfast.v1.Protect
+	64,  // 81: holdfast.v1.DoRequest.protect_guest:type_name -> holdfast.v1.ProtectGuest
+	41,  // 82: holdfast.v1.DoRequest.mute:type_name -> holdfast.v1.Mute
+	22,  // 83: holdfast.v1.DoRequest.power_down:type_name -> holdfast.v1.PowerDown
+	74,  // 84: holdfast.v1.DoRequest.drop_twins:type_name -> holdfast.v1.AboutMember
+	74,  // 85: holdfast.v1.DoRequest.drill:type_name -> holdfast.v1.AboutMember
+	74,  // 86: holdfast.v1.DoRequest.restart_daemon:type_name -> holdfast.v1.AboutMember
+	93,  // 87: holdfast.v1.DoRequest.update:type_name -> holdfast.v1.Update
+	74,  // 88: holdfast.v1.DoRequest.reboot_member:type_name -> holdfast.v1.AboutMember
+	95,  // 89: holdfast.v1.DoRequest.use_disks:type_name -> holdfast.v1.UseDisks
+	96,  // 90: holdfast.v1.DoRequest.add_bridge:type_name -> holdfast.v1.AddBridge
+	97,  // 91: holdfast.v1.DoRequest.add_link:type_name -> holdfast.v1.AddLink
+	98,  // 92: holdfast.v1.DoRequest.add_ssh_key:type_name -> holdfast.v1.AddSSHKey
+	74,  // 93: holdfast.v1.DoRequest.qualify:type_name -> holdfast.v1.AboutMember
+	104, // 94: holdfast.v1.Set.policy:type_name -> holdfast.v1.Set.PolicyEntry
+	106, // 95: holdfast.v1.Policies.hosts:type_name -> holdfast.v1.Policies.HostsEntry
+	107, // 96: holdfast.v1.Policies.groups:type_name -> holdfast.v1.Policies.GroupsEntry
+	108, // 97: holdfast.v1.Policies.vms:type_name -> holdfast.v1.Policies.VmsEntry
+	40,  // 98: holdfast.v1.Policies.apart:type_name -> holdfast.v1.Apart
+	115, // 99: holdfast.v1.Muted.until:type_name -> google.protobuf.Timestamp
+	3,   // 100: holdfast.v1.Migrate.method:type_name -> holdfast.v1.Migration.Method
+	115, // 101: holdfast.v1.Drill.time:type_name -> google.protobuf.Timestamp
+	6,   // 102: holdfast.v1.Drill.state:type_name -> holdfast.v1.Drill.State
+	110, // 103: holdfast.v1.Drill.vms:type_name -> holdfast.v1.Drill.Interruption
+	7,   // 104: holdfast.v1.Drill.notification:type_name -> holdfast.v1.Drill.Notification
+	52,  // 105: holdfast.v1.Configure.add_disks:type_name -> holdfast.v1.NewDisk
+	51,  // 106: holdfast.v1.Configure.set_nics:type_name -> holdfast.v1.NICChange
+	34,  // 107: holdfast.v1.Configuration.nics:type_name -> holdfast.v1.NIC
+	33,  // 108: holdfast.v1.Configuration.disks:type_name -> holdfast.v1.Disk
+	111, // 109: holdfast.v1.Backups.last:type_name -> holdfast.v1.Backups.Stored
+	115, // 110: holdfast.v1.Backups.next:type_name -> google.protobuf.Timestamp
+	115, // 111: holdfast.v1.Backups.verified:type_name -> google.protobuf.Timestamp
+	66,  // 112: holdfast.v1.CreateVM.export:type_name -> holdfast.v1.FromExport
+	67,  // 113: holdfast.v1.FromExport.source:type_name -> holdfast.v1.ExportSource
+	71,  // 114: holdfast.v1.Import.disks:type_name -> holdfast.v1.ImportDisk
+	8,   // 115: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
+	72,  // 116: holdfast.v1.DoResponse.staged:type_name -> holdfast.v1.Staged
+	44,  // 117: holdfast.v1.DoResponse.policy_plan:type_name -> holdfast.v1.PolicyPlan
+	46,  // 118: holdfast.v1.DoResponse.placement:type_name -> holdfast.v1.Placement
+	53,  // 119: holdfast.v1.DoResponse.config:type_name -> holdfast.v1.Configuration
+	85,  // 120: holdfast.v1.DoResponse.snapshots:type_name -> holdfast.v1.SnapshotIDs
+	112, // 121: holdfast.v1.DoResponse.identities:type_name -> holdfast.v1.DoResponse.IdentitiesEntry
+	115, // 122: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
+	9,   // 123: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
+	115, // 124: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
+	77,  // 125: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
+	18,  // 126: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
+	77,  // 127: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
+	115, // 128: holdfast.v1.VMSnapshot.time:type_name -> google.protobuf.Timestamp
+	115, // 129: holdfast.v1.VMSnapshot.expires:type_name -> google.protobuf.Timestamp
+	113, // 130: holdfast.v1.VMSnapshot.missing:type_name -> holdfast.v1.VMSnapshot.MissingEntry
+	85,  // 131: holdfast.v1.DeleteSnapshot.confirmed:type_name -> holdfast.v1.SnapshotIDs
+	87,  // 132: holdfast.v1.CloneVM.as:type_name -> holdfast.v1.NewVM
+	87,  // 133: holdfast.v1.RestoreBackup.as:type_name -> holdfast.v1.NewVM
+	10,  // 134: holdfast.v1.Rollout.state:type_name -> holdfast.v1.Rollout.State
+	115, // 135: holdfast.v1.Rollout.time:type_name -> google.protobuf.Timestamp
+	114, // 136: holdfast.v1.AddLink.nics:type_name -> holdfast.v1.AddLink.NicsEntry
+	109, // 137: holdfast.v1.Policies.Settings.values:type_name -> holdfast.v1.Policies.Settings.ValuesEntry
+	105, // 138: holdfast.v1.Policies.HostsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	105, // 139: holdfast.v1.Policies.GroupsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	105, // 140: holdfast.v1.Policies.VmsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	115, // 141: holdfast.v1.Backups.Stored.time:type_name -> google.protobuf.Timestamp
+	17,  // 142: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
+	37,  // 143: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
+	78,  // 144: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
+	80,  // 145: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
+	15,  // 146: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
+	11,  // 147: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
+	13,  // 148: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
+	18,  // 149: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
+	76,  // 150: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
+	79,  // 151: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
+	81,  // 152: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
+	16,  // 153: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
+	12,  // 154: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
+	14,  // 155: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
+	149, // [149:156] is the sub-list for method output_type
+	142, // [142:149] is the sub-list for method input_type
+	142, // [142:142] is the sub-list for extension type_name
+	142, // [142:142] is the sub-list for extension extendee
+	0,   // [0:142] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_pool_proto_init() }
@@ -9961,14 +10033,14 @@ func file_holdfast_v1_pool_proto_init() {
 	file_holdfast_v1_pool_proto_msgTypes[40].OneofWrappers = []any{}
 	file_holdfast_v1_pool_proto_msgTypes[47].OneofWrappers = []any{}
 	file_holdfast_v1_pool_proto_msgTypes[72].OneofWrappers = []any{}
-	file_holdfast_v1_pool_proto_msgTypes[98].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[99].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_pool_proto_rawDesc), len(file_holdfast_v1_pool_proto_rawDesc)),
 			NumEnums:      11,
-			NumMessages:   102,
+			NumMessages:   104,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -11,7 +11,7 @@ var _ = []*Kind{
 	define("UNKNOWN_VM", "The pool has no such VM."),
 	define("UNKNOWN_MEMBER", "The pool has no such member or component."),
 	define("EXISTS", "The name or device is already in use."),
-	define("CHANGED", "The VM or the policies have changed since they were read.").temporary().next("status {vm}"),
+	define("CHANGED", "The VM or the policies have changed since they were read, or a name in the command has passed to something else.").temporary().next("status {vm}"),
 	define("NO_ANSWER", "A host that the command needs does not respond.").temporary(),
 	define("NOT_HERE", "The VM or its copy is not on that host, or is moving.").temporary(),
 	define("OTHER_HOME_NOT_READY", "The VM's other host is not in sync, does not respond, or cannot run it.").temporary(),
