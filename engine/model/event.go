@@ -55,7 +55,7 @@ const (
 	// disk writes durably if that was asked. FlagError: the disk refuses that, or what an earlier EffectApply gave it.
 	EventSealed
 	// EventApplied: what belongs to the copy by the checkpoint (VM, Epoch) of the session ID is on it. FlagError: the disk refused that, or
-	// did at first.
+	// did at first. FlagCannotRun: the guest must not resume on this host from any checkpoint of that session (R13).
 	EventApplied
 	// EventOutput: output of VM waits in the plug. FlagUnsure: so far only bare TCP ACKs, which are not urgent at level ft.
 	EventOutput

@@ -18,6 +18,8 @@ type Secondary struct {
 	final   bool        // the newest checkpoint is a hand-over
 	landed  model.Epoch // newest checkpoint whose disk writes are on the disk
 
+	unresumable bool // see ForbidResume
+
 	renounced model.Gen // acknowledges nothing up to this generation
 }
 
@@ -58,6 +60,13 @@ func (s *Secondary) NewestApplied() model.Epoch { return s.landed }
 
 // Applied tells that the disk writes of the checkpoint epoch are on the disk.
 func (s *Secondary) Applied(epoch model.Epoch) { s.landed = max(s.landed, epoch) }
+
+// ForbidResume tells that the guest must not resume here from any checkpoint of this session. They are still acknowledged, because
+// the guest can boot from their disk writes.
+func (s *Secondary) ForbidResume() { s.unresumable = true }
+
+// Resumable reports whether the guest may resume here, as far as is known.
+func (s *Secondary) Resumable() bool { return !s.unresumable }
 
 // Renounce makes the secondary acknowledge nothing more of generations up to gen (R3). It
 // must be called before a promotion out of gen is proposed.

@@ -231,9 +231,13 @@ func (p *pairing) event(ev *model.Event, gen model.Gen) {
 // landed takes that a checkpoint is one unit with its disk writes, or that these are on the disk. A copy that refused them is given up:
 // the primary need not wait for acknowledgements that cannot come.
 func (p *pairing) landed(ev *model.Event) {
-	switch {
-	case ev.ID != p.secondary.Session():
+	if ev.ID != p.secondary.Session() {
 		return // of a session that is over
+	}
+	if ev.Flags.Has(model.FlagCannotRun) {
+		p.secondary.ForbidResume()
+	}
+	switch {
 	case ev.Flags.Has(model.FlagError):
 		p.disk.refused()
 		return

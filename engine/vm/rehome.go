@@ -101,7 +101,7 @@ func (v *VM) fit(hosts model.NodeSet) model.NodeSet {
 }
 
 // partnerUnfit reports whether the ft guest that runs here could be harmed if it resumed on the other home (R13). No planned move takes
-// it there. A failover still does, because its memory would otherwise be lost for certain.
+// it there. What a failover does is for that home to decide: see seekPromotion.
 func (v *VM) partnerUnfit() bool {
 	return v.Runs() && v.cfg.Level == model.LevelFT && v.unfit.Has(v.partner.home)
 }

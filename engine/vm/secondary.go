@@ -38,14 +38,15 @@ func (v *VM) keepCopy() {
 		return
 	}
 	d.keep()
-	v.cannotRun(d.lacks)
+	declinesHandOver := p.secondary.HandedOver() && !p.secondary.Resumable() // the primary then resumes its guest
+	v.cannotRun(d.lacks || declinesHandOver)
 	if v.cfg.InSync == v.cfg.Homes && p.joins() {
 		d.replica.Attached(v.out())
 		d.trust()
 	}
 }
 
-// hasMemory reports whether this home can continue the VM without losing memory. Below level ft it has a checkpoint only at the end
+// hasMemory reports whether this home has the guest's newest acknowledged state. Below level ft it has a checkpoint only at the end
 // of a live migration, and the primary releases output by checkpoints for the rest of that session.
 func (v *VM) hasMemory() bool {
 	if v.cfg.Level != model.LevelFT && v.pairing.secondary.NewestGen() < v.instance.bootIn {
@@ -65,11 +66,19 @@ func (v *VM) seekPromotion() {
 	}
 	flags, known := v.partner.reported()
 	gone := known && !flags.Has(model.FlagInstance)
-	unable := gone && flags.Has(model.FlagCannotRun)
+	stuck := known && flags.Has(model.FlagCannotRun) // its disk failed
+	unable := gone && stuck
 	memory := v.pairing.secondary
 	switch {
+	case v.hasMemory() && !memory.Resumable():
+		// The guest boots from the disk of the newest checkpoint, which has every write that a client was told of (R1, R6).
+		if memory.Landed() && (v.silentFor(v.promoteWait()) || gone || stuck) {
+			if v.cfg.Level == model.LevelFT {
+				v.instance.loses()
+			}
+			v.takeUp(pool.KindStart)
+		}
 	case v.hasMemory():
-		stuck := known && flags.Has(model.FlagCannotRun) // its disk failed
 		if v.silentFor(v.promoteWait()) || memory.Landed() && (gone || stuck || v.acceptsHandOver()) {
 			v.takeUp(pool.KindPromote)
 		}

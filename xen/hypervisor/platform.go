@@ -8,9 +8,15 @@ type Configurable interface {
 	Configure(machine *state.Machine) error
 }
 
-// FeatureReporter is a Domain or a Twin that knows its guest's CPU features.
+// FeatureReporter is a Domain that knows its guest's CPU features.
 type FeatureReporter interface {
-	// CPUFeatures returns them in the form of Release.Features, or "" if they are not known. A Domain has those that its guest sees,
-	// which do not change once it has run. A Twin has those of its newest checkpoint, even if this host lacks some.
+	// CPUFeatures returns those that the guest sees, in the form of Release.Features, or "" if they are not known. They do not change
+	// once it has run.
 	CPUFeatures() (string, error)
+}
+
+// FeatureChecker is a Twin that knows which CPU features its guest would lose on this host.
+type FeatureChecker interface {
+	// MissingFeatures names those that the guest had in its newest checkpoint, and that the twin did not get. It follows Configure.
+	MissingFeatures() ([]string, error)
 }

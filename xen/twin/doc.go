@@ -7,7 +7,7 @@
 // The twin receives the same state that Xen's live migration transfers: every populated frame, the memory map (package physmap), the
 // HVM context with vCPUs, timers and interrupt controllers, the platform state (package platform), and QEMU's state (package
 // devicemodel). The CPU policy is set with the first checkpoint. Xen drops the features that this host lacks without an
-// error, so the caller has to compare them beforehand.
+// error, so the caller must ask MissingFeatures before it lets the twin run.
 //
 // The xenstore, console and device model rings are not copied. The twin's host is already reading them, and would act on the guest's
 // requests.

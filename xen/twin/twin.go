@@ -112,8 +112,15 @@ func (t *Twin) Write(changes *state.Changes) error {
 	return t.memory.Tidy()
 }
 
-// CPUFeatures returns those that the guest had in its newest checkpoint.
-func (t *Twin) CPUFeatures() (string, error) { return t.platform.Features().String(), nil }
+// MissingFeatures implements hypervisor.FeatureChecker. Xen accepts a CPU policy with features that this host lacks, and silently
+// drops them, so the policy is read back.
+func (t *Twin) MissingFeatures() ([]string, error) {
+	policy, err := t.xen.Policy(t.domain)
+	if err != nil {
+		return nil, err
+	}
+	return t.platform.Features().Subtract(policy.Features()).Names(), nil
+}
 
 // Configure gives the twin the guest's CPU policy and parameters. It fails if Xen refuses them.
 // It follows each checkpoint, so pages stay mapped from its first call on.

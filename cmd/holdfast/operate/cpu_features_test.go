@@ -24,6 +24,13 @@ func rebootWithFeatures(m *daemontest.Member, features string) {
 	m.PowerOn()
 }
 
+// destroyGuest ends db on a member, as a crash does.
+func destroyGuest(t *testing.T, m *daemontest.Member) {
+	domain, err := m.Host.Find("db")
+	require.NoError(t, err)
+	require.NoError(t, domain.Destroy(t.Context()))
+}
+
 // poolWithRTM returns a pool whose guest db was booted on a with that feature.
 func poolWithRTM(t *testing.T, level string) *daemontest.Pool {
 	p := daemontest.Start(t)
@@ -107,15 +114,52 @@ func TestLostCPUFeature(t *testing.T) {
 		rebootWithFeatures(p.B, withRTM)
 		awaitRedundantOn(p, "db", "b")
 	})
-	daemontest.RunVirtual(t, "a failover warns", func(t *testing.T) {
-		p := start(t, "ft")
-		p.A.PowerOff()
-		awaitEvent(t, p.B, "db has resumed on b, whose processor lacks rtm.")
-	})
+	for name, fail := range map[string]func(*testing.T, *daemontest.Member){
+		"host":  func(_ *testing.T, m *daemontest.Member) { m.PowerOff() },
+		"guest": destroyGuest,
+	} {
+		daemontest.RunVirtual(t, "a failed "+name+" causes a boot", func(t *testing.T) {
+			p := start(t, "ft")
+			require.Contains(t, p.W.AwaitToDo("UNFIT_FOR_FT", "db", "").Text, "so a failover would reboot db")
+			awaitEvent(t, p.B, "The processor of b lacks rtm, which db was given.")
+			fail(t, p.A)
+			awaitEvent(t, p.B, "db has to reboot despite its level")
+			awaitEvent(t, p.W, "db was booted on b.")
+			for _, m := range []*daemontest.Member{p.B, p.W} {
+				require.NotContains(t, succeeds(t, m, "events"), "resumed")
+			}
+			counted(t, p, new(uint64))
+		})
+	}
 	daemontest.RunVirtual(t, "ha stays redundant", func(t *testing.T) {
 		p := start(t, "ha")
 		succeeds(t, p.W, "status")
 		require.Contains(t, succeeds(t, p.W, "migrate", "db", "--dry-run"), "db cannot migrate live, because "+why)
 		require.Contains(t, isRefused(t, p.W, "protect", "db", "ft"), why)
 	})
+}
+
+// The guest has a feature that neither host gives to new guests, and b does not tell what it has besides. Only the twin finds out.
+func TestHandOverIsDeclinedWithoutACPUFeature(t *testing.T) {
+	for _, level := range []string{"ha", "ft"} {
+		daemontest.RunVirtual(t, level, func(t *testing.T) {
+			p := poolWithRTM(t, "ha")
+			p.A.Stop()
+			p.A.Host.Change(func(machine *hypervisor.Machine) { machine.Features = lostRTM })
+			p.A.Start()
+			time.Sleep(10 * time.Second)
+			rebootWithFeatures(p.B, lostRTM)
+			time.Sleep(10 * time.Second)
+			succeeds(t, p.W, "protect", "db", level)
+			var count uint64
+			counted(t, p, &count)
+
+			_, _, code := holdfast(t, p.W.Socket, "migrate", "db", "--live")
+			require.NotZero(t, code)
+			awaitEvent(t, p.B, "The processor of b lacks rtm, which db was given.")
+			counted(t, p, &count)
+			require.Equal(t, "a", find(p.W.Status(), "db").RunsOn)
+			require.NotContains(t, succeeds(t, p.A, "events"), "db was booted on b")
+		})
+	}
 }

@@ -22,10 +22,10 @@ func (d *Domain) CPUFeatures() (string, error) {
 	return d.cpu.visible, nil
 }
 
-func (t twin) CPUFeatures() (string, error) {
+func (t twin) MissingFeatures() ([]string, error) {
 	t.d.cpu.mu.Lock()
 	defer t.d.cpu.mu.Unlock()
-	return t.d.cpu.checkpointed, nil
+	return featureset.Parse(t.d.cpu.checkpointed).Subtract(featureset.Parse(t.d.cpu.visible)).Names(), nil
 }
 
 // describePlatform returns the guest's name, and its features in a second line if they are known.

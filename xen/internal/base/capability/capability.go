@@ -117,7 +117,7 @@ type Twin struct {
 	hypervisor.Twin
 	Configurable hypervisor.Configurable
 	Transparent  hypervisor.TransparentTwin
-	Features     hypervisor.FeatureReporter
+	Features     hypervisor.FeatureChecker
 }
 
 // FullTwin has all of them.
@@ -125,12 +125,12 @@ type FullTwin interface {
 	hypervisor.Twin
 	hypervisor.Configurable
 	hypervisor.TransparentTwin
-	hypervisor.FeatureReporter
+	hypervisor.FeatureChecker
 }
 
 // OfTwin returns t with its capabilities.
 func OfTwin(t hypervisor.Twin) Twin {
-	return Twin{t, as[hypervisor.Configurable](t), as[hypervisor.TransparentTwin](t), as[hypervisor.FeatureReporter](t)}
+	return Twin{t, as[hypervisor.Configurable](t), as[hypervisor.TransparentTwin](t), as[hypervisor.FeatureChecker](t)}
 }
 
 // FullCard has the optional method of hypervisor.Card, which package guestnet looks for in any kind of NIC.

@@ -176,7 +176,7 @@ var (
 	Unthrottled        = define("unthrottled", Detail, "{vm} is no longer throttled.")
 	SuspendTimeout     = define("restless", Warning, "{vm} did not suspend for a checkpoint in time, so it is not redundant. It may be booting, or one of its processes may be waiting for a file server or a disk. Holdfast retries at growing intervals, and the VM may stall during each attempt.")
 	CheckpointTooLarge = define("checkpoint-too-large", Warning, "A checkpoint of {vm} did not fit into the memory for checkpoints on {member}, so it is not redundant until its memory is resynced. If that happens again: {advice}.")
-	CPUFeaturesLost    = define("cpu-features-lost", Warning, "{vm} has resumed on {member}, whose processor lacks {features}. It may crash, so restart it.")
+	CPUFeaturesLost    = define("cpu-features-lost", Warning, "The processor of {member} lacks {features}, which {vm} was given. It does not migrate live to that host, and a failover reboots it.")
 	TwinFailed         = define("twin-failed", Warning, "{vm} cannot resume from a checkpoint on {member}: {reason}.")
 	PlugFailed         = define("plug-failed", Warning, "The network buffer of {vm} failed ({reason}). It keeps running, and its other copy is resynced.")
 	LeaseUnavailable   = define("lease-unavailable", Normal, "The replies of {vm} wait for its other host, because this kernel cannot enforce a lease ({reason}).")

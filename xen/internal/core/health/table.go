@@ -149,7 +149,7 @@ var Table = []Row{
 		Evidence: "The secondary has all features that the running guest was given",
 		Impact:   OnVMs,
 		Reaction: Reaction{
-			FT:      "Keeps running and is not migrated; it may crash after a failover",
+			FT:      "Keeps running and is not migrated; a failover reboots it",
 			HA:      "Keeps running, but cannot migrate live to that host",
 			Restart: "Keeps running, but cannot migrate live to that host",
 		},

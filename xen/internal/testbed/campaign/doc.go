@@ -57,7 +57,7 @@
 //     expired according to health.Table, blames nothing else, and does not say REDUNDANT if a VM depends on the component. Guests
 //     answer if their level covers the fault, and none is rebooted, moved or redirected unless the fault calls for that. After the
 //     fault, the pool recovers by itself. Among other faults, probes wait for that same time, and then cut the power as usual.
-//   - No guest loses a CPU feature in a planned move, or after REDUNDANT. At the end, no member reports a component that works.
+//   - No guest resumes on a processor that lacks one of its features. At the end, no member reports a component that works.
 //   - A qualification leaves no VM, domain, file or mute, unless the pool lacks quorum or has lost both hosts of the run. A machine
 //     that is reinstalled may keep the files that it had.
 //   - A block that has rotted in a copy or a snapshot stays intact on some member, and no guest, clone, snapshot or backup gets it

@@ -62,7 +62,6 @@ type guest struct {
 	poweredOff time.Time // when it shut down cleanly
 
 	microcode             microcode // whose features it uses
-	lostFeatures          bool      // it has resumed without some
 	redirected            bool
 	qemuHangs, qemuKilled bool
 	// unnoticedUntil is how long its daemon may take it for running after it has died with its QEMU.

@@ -194,8 +194,6 @@ func (w *world) promiseOf(claimed *v1.VM, victim *machine) func() error {
 			return fmt.Errorf("%s (level %s) does not answer for %v", v.name, claimed.Level, recoveryTime)
 		case !off && g != nil && v.boots != boots && (claimed.Level == "ft" || g.m != victim):
 			return fmt.Errorf("%s (level %s) was rebooted", g, claimed.Level)
-		case v.running() != nil && v.running() != g && v.running().lostFeatures:
-			return fmt.Errorf("%s has resumed without one of its CPU features", v.running())
 		}
 		return nil
 	}

@@ -251,10 +251,7 @@ func (w *world) checkFeatures(g *guest) {
 	if earlier := g.vm.guests; g.twin && len(earlier) > 1 {
 		g.microcode = earlier[len(earlier)-2].microcode
 	}
-	g.lostFeatures = g.microcode > g.m.microcode
-	g.microcode = min(g.microcode, g.m.microcode)
-	// A failover may do that as a last resort, if the pool has not claimed to be redundant.
-	if g.lostFeatures && (g.vm.move != nil || w.incident != nil) {
+	if g.microcode > g.m.microcode {
 		w.violate(RuleHarmed, "%s resumes on a processor that lacks one of its features", g)
 	}
 }

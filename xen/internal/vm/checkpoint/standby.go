@@ -13,6 +13,7 @@ import (
 	"holdfast/xen/api"
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/base/capability"
+	"holdfast/xen/internal/core/events"
 	"holdfast/xen/replica"
 	"holdfast/xen/state"
 )
@@ -23,8 +24,8 @@ type Twin interface {
 	Current() bool
 	// Received says that a checkpoint has arrived, and whether it was taken before the one before it was acknowledged.
 	Received(overlapped bool)
-	// Restored says that the first one of a copy is in the domain.
-	Restored()
+	// Restored says that the first one of a copy is in the domain, and which of the guest's CPU features this host lacks.
+	Restored(missingFeatures []string)
 	// TooLarge says that a checkpoint did not fit. The domain keeps the one before.
 	TooLarge()
 	// Corrupt says that the domain's memory is of no use any more.
@@ -59,7 +60,9 @@ type image struct {
 
 	machine state.Machine // of the newest checkpoint in the domain
 	epoch   model.Epoch   // that one, or 0
-	corrupt error         // why the domain has only half of a checkpoint
+	corrupt error         // why the domain is of no use, as with only half of a checkpoint
+
+	missingFeatures []string // the guest's CPU features that this host lacks; with any, it must not resume here
 }
 
 // NewStandby returns one that ends with ctx. It claims a share of the budget until Close or HandOver.
@@ -199,12 +202,17 @@ func (s *Standby) Apply(e *model.Effect, written func() error) {
 			return
 		}
 		if m.epoch == 0 {
-			env.Node.Soon(s.twin.Restored)
+			missing := m.missingFeatures
+			env.Node.Soon(func() { s.twin.Restored(missing) })
 		}
 		m.machine, m.epoch = c.Machine, epoch
 		err := written()
 		env.Failed("apply the disk writes of a checkpoint", err)
-		env.Later(model.Event{Kind: model.EventApplied, ID: session, Epoch: epoch, Flags: errorFlag(err)})
+		applied := model.Event{Kind: model.EventApplied, ID: session, Epoch: epoch, Flags: errorFlag(err)}
+		if len(m.missingFeatures) > 0 {
+			applied.Flags |= model.FlagCannotRun
+		}
+		env.Later(applied)
 	})
 }
 
@@ -217,9 +225,19 @@ func (m *image) write(c *replica.Checkpoint) error {
 		}
 	}
 	if m.domain.Configurable != nil {
-		return m.domain.Configurable.Configure(&c.Machine)
+		if err := m.domain.Configurable.Configure(&c.Machine); err != nil {
+			return err
+		}
 	}
-	return nil
+	return m.checkFeatures()
+}
+
+// checkFeatures sets missingFeatures at the first checkpoint of a copy. Those of a running guest never change.
+func (m *image) checkFeatures() (err error) {
+	if m.epoch == 0 && m.domain.Features != nil {
+		m.missingFeatures, err = m.domain.Features.MissingFeatures()
+	}
+	return err
 }
 
 // HangUp ends the present connection.
@@ -240,6 +258,9 @@ func (s *Standby) Load(epoch model.Epoch) (said [][][]byte, err error) {
 		return nil, m.corrupt
 	case m.epoch != epoch:
 		return nil, fmt.Errorf("the twin has checkpoint %d, not %d", m.epoch, epoch)
+	case len(m.missingFeatures) > 0: // the promotion was proposed before the first checkpoint was applied
+		m.corrupt = fmt.Errorf("this host's processor lacks %s", events.List(m.missingFeatures))
+		return nil, m.corrupt
 	default:
 		if err = m.domain.Load(&m.machine); errors.Is(err, hypervisor.ErrNotTransparent) {
 			m.corrupt = err // another attempt would only delay the boot
@@ -248,7 +269,7 @@ func (s *Standby) Load(epoch model.Epoch) (said [][][]byte, err error) {
 	}
 }
 
-// IsCorrupt reports whether the domain has only half of a checkpoint.
+// IsCorrupt reports whether the domain is of no use any more.
 func (s *Standby) IsCorrupt() bool { return s.image.corrupt != nil }
 
 // HandOver ends a standby whose domain runs now. The caller closes what it returns.

@@ -132,6 +132,9 @@ func (v *VM) canResumeElsewhere() bool {
 	if c.Protection() != model.LevelFT || c.Exposed() || c.Off {
 		return false
 	}
+	if v.unfit.Has(c.Secondary) { // a failover would reboot it
+		return false
+	}
 	blocked, unable := n.Pairing(v.ID())
 	return !blocked && !unable && !n.Engine().PartnerUnbootable(v.ID()) && n.Decides() && !n.Overdue(c.Secondary)
 }

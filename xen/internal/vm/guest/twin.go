@@ -197,7 +197,6 @@ func (t *twin) resume(i *instance, epoch model.Epoch, disksReady func() error) (
 	t.cancel()
 	// To unmap the memory takes the host's processor for a while, and the guest needs that now.
 	i.twinMemory = t.standby.HandOver()
-	i.reportLostFeatures()
 	unmap := time.AfterFunc(guestnet.ReconnectTime, func() {
 		t.vm.worker.Add(func() {
 			if i.ctx.Err() == nil {

@@ -81,7 +81,12 @@ func (t *twin) Received(overlapped bool) {
 	}
 }
 
-func (t *twin) Restored() { t.vm.twinFailure = twinFailure{reports: t.vm.twinFailure.reports} }
+func (t *twin) Restored(missingFeatures []string) {
+	t.vm.twinFailure = twinFailure{reports: t.vm.twinFailure.reports}
+	if len(missingFeatures) > 0 {
+		t.vm.env.Say(events.CPUFeaturesLost, events.List(missingFeatures))
+	}
+}
 
 func (t *twin) Corrupt(what string, why error) {
 	if t.vm.giveUpTwin(what, why); t.standby.HasCheckpoint() {

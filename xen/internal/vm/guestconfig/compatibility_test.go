@@ -22,7 +22,7 @@ func TestProcessors(t *testing.T) {
 		{"the same", skylake, skylake, "", ""},
 		{"not known", "", skylake, "", ""},
 		{"not a number", "-", skylake, "", ""},
-		{"newer", avx512, skylake, "", `the processors of a and b differ in avx512f, avx512dq, clwb, avx512cd, avx512bw and avx512vl, so db could crash`},
+		{"newer", avx512, skylake, "", `the processors of a and b differ in avx512f, avx512dq, clwb, avx512cd, avx512bw and avx512vl, so a failover could reboot db`},
 		{"older", skylake, avx512, "", `cpuid = "host,avx512f=0,avx512dq=0,clwb=0,avx512cd=0,avx512bw=0,avx512vl=0"`},
 		{"hidden", avx512, skylake, `cpuid = "host, avx512f=0,avx512dq=0,clwb=0,avx512cd=0,avx512bw=0,avx512vl=0"`, ""},
 		{"hidden but for one", avx512, skylake, `cpuid = "host,avx512f=0,avx512dq=0,clwb=0,avx512bw=0,avx512vl=0"`, "differ in avx512cd, so"},

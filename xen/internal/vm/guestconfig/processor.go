@@ -46,10 +46,12 @@ func (s *Spec) CheckProcessors(from, to Host) error {
 	}
 	if known {
 		if names := s.missingFeatures(from, to); len(names) > 0 {
-			return s.featureConflict(names, fmt.Sprintf("the processor of %s lacks %s, which %s is given", to.Name, events.List(names), vm))
+			cause := fmt.Sprintf("the processor of %s lacks %s, which %s is given", to.Name, events.List(names), vm)
+			return s.featureConflict(names, cause, "a failover would reboot "+vm)
 		}
 	} else if names := s.differingFeatures(from, to); len(names) > 0 {
-		return s.featureConflict(names, fmt.Sprintf("the processors of %s differ in %s", hosts, events.List(names)))
+		cause := fmt.Sprintf("the processors of %s differ in %s", hosts, events.List(names))
+		return s.featureConflict(names, cause, "a failover could reboot "+vm)
 	}
 	if s.NativeTSC && ratesDiffer(from.MHz, to.MHz) {
 		return &ProcessorConflict{
@@ -84,7 +86,7 @@ func (s *Spec) differingFeatures(a, b Host) []string {
 	return featureset.Parse(one).Differ(featureset.Parse(other)).Hide(s.HiddenFeatures).Names()
 }
 
-func (s *Spec) featureConflict(names []string, cause string) error {
+func (s *Spec) featureConflict(names []string, cause, effect string) error {
 	hidden := slices.Clone(s.HiddenFeatures) // the new line replaces the one that hides these
 	for _, name := range names {
 		if !slices.Contains(hidden, name) {
@@ -93,7 +95,7 @@ func (s *Spec) featureConflict(names []string, cause string) error {
 	}
 	return &ProcessorConflict{
 		Cause:  cause,
-		Effect: s.Definition.Name + " could crash after a failover",
+		Effect: effect,
 		Advice: fmt.Sprintf(`Hide these features with cpuid = "host,%s=0" and restart it, or use level ha`, strings.Join(hidden, "=0,")),
 	}
 }
