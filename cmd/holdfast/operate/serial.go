@@ -54,9 +54,6 @@ func (g *guestConsole) open(ctx context.Context) (*api.GuestStream, error) {
 		stream, err := client.OpenGuestConsole(ctx, g.vm, g.console)
 		if err == nil {
 			g.say("Connected to the %s of %s on %s.", g.console.Name(), g.vm, stream.Host)
-			if !g.opened && stream.Level == "ft" {
-				g.say("Unlike network output, it is not held back for a checkpoint, so a failover can undo the last thing that you see.")
-			}
 			g.opened = true
 			return stream, nil
 		}

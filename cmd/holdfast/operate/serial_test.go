@@ -96,7 +96,7 @@ func TestSerialFollowsTheVM(t *testing.T) {
 		p.A.Protect("db", "ft")
 		p.W.Await(func(s *v1.StatusResponse) bool { return len(s.Vms) == 1 && s.Redundant })
 		far := startInteractive(t, Terminal{}, "serial", "db", "--socket", p.W.Socket)
-		far.sees("(?s)on a.*not held back.*\x1b\\[1;32mdb")
+		far.sees("(?s)on a.*\x1b\\[1;32mdb")
 
 		near := startInteractive(t, Terminal{}, "serial", "db", "--socket", p.A.Socket)
 		near.sees("Connected")

@@ -5,7 +5,7 @@
 // A connection belongs to one domain. The primary ends it when that domain does, and the other member when the log names another primary, since
 // a host that has failed ends nothing. The client then connects again, perhaps to another member.
 //
-// The bytes bypass output commit: a screen shows what a guest does now, also when its checkpoints are stuck.
+// At level ft the primary holds a console's output until a checkpoint covers it, so nobody sees what a failover undoes (commit.go).
 package guestconsole
 
 import (
@@ -184,7 +184,8 @@ func (s *Service) openHere(ctx context.Context, r *request) (io.ReadWriteCloser,
 	}
 	switch {
 	case err == nil:
-		return s.closeUnless(ctx, conn, func() bool { return running() == domain }), nil
+		held := s.holdOutput(ctx, conn, r.VM, domain)
+		return s.closeUnless(ctx, held, func() bool { return running() == domain }), nil
 	case errors.Is(err, hypervisor.ErrGone):
 		return nil, refuse(connect.CodeUnavailable, "%s is not running on %s", r.Name, host)
 	case errors.Is(err, hypervisor.ErrNoConsole) && r.Console == api.Screen:

@@ -64,7 +64,6 @@ func TestScreen(t *testing.T) {
 
 	b.Click(`a[href="#/screen/db"]`)
 	b.See(connectedTo("a"))
-	b.SeeText("main", "not held back")
 	b.seeKeys(0)
 	b.Press("x")
 	b.seeKeys(1)
@@ -160,7 +159,6 @@ func TestSerialConsole(t *testing.T) {
 	b.Visit("#/serial/mail")
 	b.SeeText(".xterm-rows", "mail echoes what you type")
 	assert.Equal(t, []string{"xterm"}, evaluate[[]string](b, loadedLibraries))
-	assert.NotContains(t, evaluate[string](b, `document.querySelector("main").textContent`), "held back")
 
 	// Both kinds of colour need styles, which the content security policy would refuse.
 	b.typeKeys(kb.Escape + "[38;2;200;100;50mrust" + kb.Enter)

@@ -62,7 +62,7 @@ const state = () =>
  * @param {keyof typeof kinds} kind
  * @param {API.VM} vm
  */
-function display(kind, { name, level }) {
+function display(kind, { name }) {
   const { host, problem } = guestConsole;
   const mounted = (/** @type {HTMLElement} */ element) => {
     element.addEventListener("keydown", releaseKeyboard, true);
@@ -74,13 +74,7 @@ function display(kind, { name, level }) {
     !host && problem && notice("warn", prose(problem)),
     h("div.display", { class: kind, role: "application", "aria-label": kinds[kind].title, mounted }),
     kind === "screen" && screenTools(!host),
-    h(
-      "p.muted",
-      null,
-      "Click it to type, and press Shift+Esc to release the keyboard. ",
-      level === "ft" &&
-        "Unlike network output, it is not held back for a checkpoint, so a failover can undo the last thing that you see.",
-    ),
+    h("p.muted", null, "Click it to type, and press Shift+Esc to release the keyboard."),
   );
 }
 
