@@ -2,7 +2,6 @@ package transparent
 
 import (
 	"fmt"
-	"math"
 	"slices"
 
 	"holdfast/xen/hypercall"
@@ -91,9 +90,8 @@ func (s *setup) registrations() []call {
 	calls = append(calls,
 		// This also makes Xen use the 64-bit layout for all that follows.
 		call{"set its callback", callHVM, []uint64{hvmSetParam}, order.AppendUint64(words(domainSelf, paramCallback), s.Callback)},
-		call{"enable its runstate update flag", callVMAssist, []uint64{assistEnable, assistRunstateFlag}, nil},
-		// Xen does not tell whether a guest has a watchdog. If it has, its next ping gives this one a timeout that it will live to see.
-		call{"allocate its watchdog", callSched, []uint64{schedWatchdog}, words(0, math.MaxInt32)})
+		call{"enable its runstate update flag", callVMAssist, []uint64{assistEnable, assistRunstateFlag}, nil})
+	calls = append(calls, s.watchdogCalls()...)
 	for _, v := range s.VCPUs {
 		calls = append(calls,
 			v.call("register the vcpu_info", vcpuRegisterInfo, withFrame(frameOf(v.Info), uint32(v.Info%state.PageBytes), 0)),

@@ -28,6 +28,7 @@
 //   - A task that can be preempted must not hold a reading of the host's clock, except under a sequence count. Only the stacks of
 //     running tasks are inspected.
 //   - A spurious timer interrupt must make the kernel set its timer again.
+//   - The driver xen_wdt must keep its timer's number and timeout in the variable wdt.
 //   - Look for changes to what xen_suspend and the frontends' resume functions rebuild, and to the formats of kallsyms and BTF.
 //
 // Then run TestTransparentCheckpoints of package lab with that kernel.
@@ -40,6 +41,7 @@
 //   - No vCPU is in the clock's code, or was interrupted there. It would carry the old host's time in a register.
 //   - The timekeeping, clocksource watchdog, grant, IRQ and CPU hotplug locks are free. Their holders have read the clock, or are
 //     between a hypercall and noting its result.
+//   - The driver xen_wdt is not starting or stopping its timer.
 //   - No xenstore request, transaction or watch handler is under way. The twin's xenstored would not know it.
 //
 // The pause continues for up to 20 ms until the transmit rings are empty and no receive ring has half a batch, because responses
@@ -59,7 +61,7 @@
 //  1. dom0 maps the shared info page and the grant table where the guest had them, and restores the grants as unused.
 //  2. Some hypercalls are accepted only from the guest itself. A stub of eleven instructions runs on vCPU 0, in six borrowed pages. It
 //     registers vcpu_info, runstate areas, upcall vectors and FIFO pages, maps an HVM guest's interrupt lines, binds each port under
-//     its old number, and allocates a watchdog that never fires unless the guest pings it.
+//     its old number, and allocates the guest's watchdog timer, which never fires unless the guest pings it (watchdog.go).
 //  3. Xen keeps the tail of each event queue to itself. The stub raises those events again, and the queues are then restored as they
 //     were, because a vCPU may be halfway through one.
 //  4. Each timer and each port of a backend or emulated device is raised, since the old host may have owed an event. Linux ignores a
@@ -97,6 +99,6 @@
 //
 //	4        the version, 1; a secondary declines any other
 //	4, 4     the console's input and output index
-//	4, n     length and JSON of the setup: frames, vCPUs, ports, devices, watches and clock words
+//	4, n     length and JSON of the setup: frames, vCPUs, ports, devices, watches, clock words and watchdog
 //	the rest the grant table
 package transparent

@@ -37,6 +37,7 @@ type kernel struct {
 	watch          struct{ list, path, callback uint64 }
 	device         struct{ watch, name, backend, driverData uint64 }
 
+	watchdog watchdogDriver
 	irqs     *irqLayout
 	blkfront *blkfrontLayout // nil: the driver was not loaded, or has no BTF
 }
@@ -98,6 +99,7 @@ func loadKernel(from, later linux.Memory, registers linux.Registers) (*kernel, e
 	k.resolveClock(r)
 	k.resolveCPUs(r)
 	k.resolveXen(r)
+	k.watchdog = resolveWatchdog(r)
 	if r.err != nil {
 		return nil, r.err
 	}

@@ -24,6 +24,7 @@ type options struct {
 	sharedInfo               state.Frame
 	upcall, tscClock         bool
 	noBlkfrontTypes          bool
+	builtInWatchdog          bool
 	auxiliaryClocks          bool     // the kernel has them, and none is enabled
 	functions                []string // more of the kernel's
 }

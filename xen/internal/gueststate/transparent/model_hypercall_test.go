@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -91,9 +92,9 @@ func (x *domain) multicall(c cpu, list, count uint64) {
 			x.runstateFlag, errno = arg(0) == 0 && arg(1) == 5, 0
 		case 24:
 			errno = x.vcpuOp(arg(0), arg(1), x.virtual(c, arg(2)))
-		case 29: // sched_op: watchdog, with a new id
-			if data := x.virtual(c, arg(1)); arg(0) == 6 && order.Uint32(data) == 0 {
-				x.watchdogs, errno = append(x.watchdogs, time.Duration(order.Uint32(data[4:]))*time.Second), 0
+		case 29: // sched_op: watchdog
+			if arg(0) == 6 {
+				_, errno = x.watchdogOp(x.virtual(c, arg(1)))
 			}
 		case 32:
 			errno = x.eventOp(arg(0), x.virtual(c, arg(1)))
@@ -102,6 +103,24 @@ func (x *domain) multicall(c cpu, list, count uint64) {
 		}
 		order.PutUint64(entry[8:], -uint64(errno))
 	}
+}
+
+// watchdogOp sets a timer, or frees it with a timeout of 0. For the number 0 it takes the first free one, and returns its number.
+func (x *domain) watchdogOp(data []byte) (uint32, unix.Errno) {
+	timer, timeout := int(order.Uint32(data)), time.Duration(order.Uint32(data[4:]))*time.Second
+	if timer == 0 {
+		free := slices.Index(x.watchdogs[:], 0)
+		if free < 0 {
+			return 0, unix.ENOSPC
+		}
+		x.watchdogs[free] = timeout
+		return uint32(free + 1), 0
+	}
+	if timer > len(x.watchdogs) || x.watchdogs[timer-1] == 0 {
+		return 0, unix.EINVAL
+	}
+	x.watchdogs[timer-1] = timeout
+	return 0, 0
 }
 
 func (x *domain) vcpuOp(operation, id uint64, data []byte) unix.Errno {

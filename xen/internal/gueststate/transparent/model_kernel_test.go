@@ -39,7 +39,7 @@ var kernelVariables = []string{
 	"nr_cpu_ids", "__per_cpu_offset", "xen_percpu_upcall", "evtchn_ops", "evtchn_ops_fifo", "evtchn_ops_2l", "event_array", "event_array_pages",
 	"gnttab_interface", "gnttab_v1_ops", "gnttab_v2_ops", "nr_grant_frames", "xen_auto_xlat_grant_frames", "watches", "xenbus_frontend",
 	"xen_clocksource", "clocksource_tsc", "xen_clock", "xen_sched_clock_offset", "last_value", "watchdog_reset_pending",
-	"tk_fast_mono", "tk_fast_raw",
+	"tk_fast_mono", "tk_fast_raw", "modules", "uevent_seqnum",
 }
 
 func (g *guest) declareVariables(names ...string) {
@@ -63,6 +63,11 @@ func (g *guest) declareSymbols() {
 	}
 	if g.Release == "" {
 		g.declareVariables("preempt_dynamic_mode")
+	}
+	g.put("modules", g.at["modules"])
+	if g.builtInWatchdog {
+		g.Function("xen_wdt_start", functionBytes)
+		g.declareVariables("wdt")
 	}
 	if g.auxiliaryClocks {
 		g.Function("ktime_get_aux", functionBytes)
@@ -109,6 +114,7 @@ func (g *guest) declareTypes() {
 		member("shadow_timekeeper", dataShadow, keeper), member("lock", dataLock, rawLock))
 	g.Struct("tk_fast", 8+2*readBaseBytes, member("seq", 0, u32), member("base", 8, g.Array(base, 2)))
 
+	g.declareModuleTypes()
 	if g.noBlkfrontTypes {
 		return
 	}

@@ -26,7 +26,7 @@ const (
 
 // domain implements Xen and domainMemory.
 type domain struct {
-	watchdogs []time.Duration
+	watchdogs [2]time.Duration // 0: free
 	id        hypercall.Domain
 	ram       []byte
 	special   map[state.Frame][]byte

@@ -52,6 +52,7 @@ type signature struct {
 	auxiliaryClocks        bool
 	preempts               bool
 	online                 int
+	watchdog               uint32
 }
 
 // NewSource costs nothing until the first call of Ready.
@@ -144,7 +145,7 @@ func (s *Source) update(c *hvmContext, info *hypercall.Info) (err error) {
 	now := signature{
 		store: position, grantPages: v.uint32(k.grantPages), eventPages: v.uint32(k.eventPages), online: len(c.cpus),
 		clockSource: v.uint64(k.clock.readBases[0] + k.clock.source), newestIRQ: k.irqs.newest(v), auxiliaryClocks: k.clock.usesAuxiliary(v),
-		preempts: k.clock.preempts(v),
+		preempts: k.clock.preempts(v), watchdog: k.watchdog.timer(v),
 	}
 	if err := errors.Join(p.err, v.err); err != nil {
 		return err
@@ -160,6 +161,7 @@ func (s *Source) update(c *hvmContext, info *hypercall.Info) (err error) {
 	if next.description, err = k.describe(); err != nil {
 		return err
 	}
+	next.Watchdog = now.watchdog
 	next.SharedInfo, next.queues = state.Frame(info.SharedInfo), newEventQueues(&next.setup)
 	if err := errors.Join(s.describeParams(&next.setup), s.describeDevices(next)); err != nil {
 		return err

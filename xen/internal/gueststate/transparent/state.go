@@ -28,6 +28,7 @@ type setup struct {
 	Devices     []device         `json:"devices,omitempty"`
 	Watches     []watch          `json:"watches,omitempty"`
 	Clock       clock            `json:"clock"`
+	Watchdog    uint32           `json:"watchdog,omitempty"` // the number of its timer; 0: none
 }
 
 // vcpu is what the guest has registered for a vCPU that is online, or has been.
@@ -101,6 +102,9 @@ func decodeSetup(b []byte) (*setup, error) {
 		return nil, fmt.Errorf("%w: %w", errDamaged, err)
 	}
 	if len(s.VCPUs) == 0 || len(s.VCPUs) > mostVCPUs || len(s.PIRQs) > mostIRQs || s.VCPUs[0].ID != 0 || len(s.EventArray) > mostEventPages {
+		return nil, errDamaged
+	}
+	if s.Watchdog > watchdogTimers {
 		return nil, errDamaged
 	}
 	last := uint32(0)

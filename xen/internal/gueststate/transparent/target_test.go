@@ -49,8 +49,8 @@ func TestFailoverRebuildsTheSetup(t *testing.T) {
 					requireSameDevices(t, g, from, to)
 					requireSameMemory(t, g, from, to)
 					require.Equal(t, words(11, 11, 1<<32-2, 1<<32-2), to.page(consoleFrame)[3072:3088], "console indices")
-					require.Len(t, to.watchdogs, 1, "a guest that has a watchdog pings number 1")
-					require.Greater(t, to.watchdogs[0], 50*365*24*time.Hour, "and one that has none never does")
+					require.Greater(t, to.watchdogs[0], 50*365*24*time.Hour, "a guest without a watchdog never pings timer 1")
+					require.Zero(t, to.watchdogs[1], "it may still start one")
 					newConsumers(g).drain(t)
 				}
 			})
