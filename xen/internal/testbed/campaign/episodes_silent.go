@@ -7,7 +7,7 @@ func hasSilentFaults(seed uint64) bool { return seed > fixedSeeds && seed%5 == 0
 
 // silentEpisodes are those of such a plan. Its ordinary episodes get silent faults too, at any moment.
 var silentEpisodes = []func(*author){
-	singleFault, singleFault, singleFault, singleFault, singleFault, repairDisk, updateMicrocode,
+	singleFault, singleFault, singleFault, singleFault, singleFault, repairDisk, updateMicrocode, failOverWithoutAFeature,
 	outage, stopAndStart, migrate, changeLevel, maintain,
 }
 
@@ -73,4 +73,15 @@ func updateMicrocode(a *author) {
 		a.add("change-cpu %s %s", host, version)
 		a.run("any", "resume %s", host)
 	}
+}
+
+// failOverWithoutAFeature takes a CPU feature from an ft guest's secondary. The primary fails during the resync that follows, or later.
+func failOverWithoutAFeature(a *author) {
+	a.run("any", "protect VM ft")
+	a.rest()
+	a.add("change-cpu VM.second fewer")
+	a.wait(time.Millisecond, 15*time.Second)
+	a.add("%s", pick(a, "power-off VM.primary lose", "reboot VM", "fail-disk VM.primary vanishes", "kill-qemu VM VM.primary pv"))
+	a.wait(5*time.Second, 15*time.Second)
+	a.add("heal")
 }
