@@ -178,11 +178,12 @@ func (j *job) installPackages() error {
 	return s.Err()
 }
 
-// lvmFilter hides the guests' volume groups from dom0.
-const lvmFilter = `devices {
-	global_filter = [ "r|/dev/nbd|", "r|/dev/loop|", "r|/dev/mapper/holdfast[^/]*:|" ]
+// hideGuestVolumes limits LVM to the devices in its devices file, to which pvcreate and vgcreate add theirs. It would otherwise activate
+// the volumes inside any disk or LUN that a guest is given. Without the file, LVM ignores the setting.
+func hideGuestVolumes(s *hostprep.System) {
+	s.Append("/etc/lvm/lvmlocal.conf", "devices {\n\tuse_devicesfile = 1\n}\n")
+	s.Write("/etc/lvm/devices/system.devices", "# LVM uses only the devices in this file. vgimportdevices adds those of a volume group.\n")
 }
-`
 
 func (j *job) configure() error {
 	s := j.system()
@@ -197,7 +198,7 @@ func (j *job) configure() error {
 	j.configureNetwork(s)
 	if j.isHost() {
 		s.MountCopies(j.layout.Copies)
-		s.Append("/etc/lvm/lvmlocal.conf", lvmFilter)
+		hideGuestVolumes(s)
 		s.Append("/etc/default/xendomains", "# Shut guests down, because their memory may not fit on the system disk.\nXENDOMAINS_SAVE=\n")
 	} else {
 		s.Do("systemctl", "mask", "xen.service", "xendomains.service")

@@ -133,6 +133,8 @@ func TestTypedInstallationAndReinstallation(t *testing.T) {
 	system := m.installed()
 	for file, want := range (files{
 		"/etc/debian_version":                    "13",
+		"/etc/lvm/lvmlocal.conf":                 "use_devicesfile = 1",
+		"/etc/lvm/devices/system.devices":        "# LVM uses only",
 		"/etc/hosts":                             "127.0.1.1 a\n",
 		"/etc/holdfast/setup-password":           "$argon2id$",
 		"/etc/chrony/sources.d/holdfast.sources": "server 10.0.0.1 iburst",
