@@ -46,8 +46,7 @@ func failDuringTransfers(p *probePool, freeze bool) {
 	streams.awaitProgress()
 	if p.level == "ft" {
 		vm, _ := p.status(lab.Witness)
-		require.Positive(p, vm.Cost.SpeedShare, "every member reports the cost")
-		p.Logf("the guest keeps %.0f %% of its speed", 100*vm.Cost.SpeedShare)
+		require.Positive(p, vm.Cost.CheckpointsPerSecond, "every member reports the cost")
 	}
 
 	flowing := streams.awaitFlow()

@@ -587,7 +587,6 @@ declare namespace API {
     checkpointsPerSecond: number;
     bytesPerSecond: number;
     throttledShare: number;
-    speedShare?: number;
     advice: string;
   }
   interface Migration {

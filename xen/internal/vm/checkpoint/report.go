@@ -39,7 +39,8 @@ type Status struct {
 	Fallbacks int
 	// SpeedShare is the share of its unprotected speed, above 0 and up to 1, that the guest kept in the last ten seconds; 0: it was not
 	// measured. It counts pauses, throttling, dirty-log faults, CPU time lost to the daemon, and time spent idle while output is held or
-	// mirroring delays the disk. So it is what clients get that wait for each reply. Up to five idle seconds are left out.
+	// mirroring delays the disk. Up to five idle seconds are left out. It can be several times too high, so it only prompts advice, and
+	// is not shown.
 	SpeedShare float64
 }
 
