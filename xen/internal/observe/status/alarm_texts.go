@@ -119,8 +119,8 @@ func (r *Reporter) hasUnmirroredDisks(c *pool.Config) bool {
 }
 
 func describeUnmirroredDisks(vm string) todo.Item {
-	text := fmt.Sprintf("%s was protected without its disks, so a failover would lose its data. Run %s, and protect it again.",
-		vm, api.Command("forget", vm))
+	text := fmt.Sprintf("%s was protected without its disks, so a failover would lose its data. Run %s and %s, and protect it again.",
+		vm, api.Command("stop", vm), api.Command("forget", vm))
 	return todo.UnmirroredDisks.Item(vm, "", text)
 }
 
