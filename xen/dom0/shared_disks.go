@@ -64,13 +64,16 @@ func (*Dom0) IdentifyDisk(path string) (id hypervisor.DiskIdentity, err error) {
 	}
 	number := func(device uint64) string { return fmt.Sprintf("%d:%d", unix.Major(device), unix.Minor(device)) }
 	if s.Mode&unix.S_IFMT == unix.S_IFBLK {
-		id = identifyDevice("/sys/dev/block/" + number(s.Rdev))
+		id = inspectDevice("/sys/dev/block/" + number(s.Rdev))
 	} else {
 		mounts, err := os.ReadFile("/proc/self/mountinfo")
 		if err != nil {
 			return id, err
 		}
 		id = identifyFile(path, string(mounts), cmp.Or(mountID(path), number(s.Dev)), s.Ino)
+		// This asks the file server, as opening the file for writing would. Closing that file would wait for all of a guest's writes.
+		denied := unix.Access(path, unix.W_OK)
+		id.ReadOnly = errors.Is(denied, unix.EROFS) || errors.Is(denied, fs.ErrPermission)
 	}
 	id.Size, err = device.SizeOf(path)
 	return id, err
@@ -86,16 +89,47 @@ func mountID(path string) string {
 	return strconv.FormatUint(s.Mnt_id, 10)
 }
 
+// attribute reads a file in a device's folder in sysfs. Which ones exist depends on the kind of device, and the others are empty.
+func attribute(folder, name string) string {
+	text, _ := os.ReadFile(filepath.Join(folder, name))
+	return strings.TrimSpace(string(text))
+}
+
+// inspectDevice is identifyDevice, and adds what this host does with the device. Opening it for writing would prove less, because the
+// kernel allows that for most read-only devices, and would make udev scan it each time.
+func inspectDevice(folder string) hypervisor.DiskIdentity {
+	id := identifyDevice(folder)
+	id.ReadOnly, id.Activated = attribute(folder, "ro") == "1", activeVolumeIn(folder)
+	return id
+}
+
+// activeVolumeIn returns the name of an active logical volume on a device or on one of its partitions, or "".
+func activeVolumeIn(folder string) string {
+	direct, _ := filepath.Glob(filepath.Join(folder, "holders", "*")) // the patterns are valid
+	partitions, _ := filepath.Glob(filepath.Join(folder, "*", "partition"))
+	for _, holder := range direct {
+		if strings.HasPrefix(attribute(holder, "dm/uuid"), "LVM-") {
+			return attribute(holder, "dm/name")
+		}
+		if name := activeVolumeIn(holder); name != "" { // the partitions of a multipath device are holders
+			return name
+		}
+	}
+	for _, partition := range partitions {
+		if name := activeVolumeIn(filepath.Dir(partition)); name != "" {
+			return name
+		}
+	}
+	return ""
+}
+
 // identifyDevice reads the identity of a block device from its folder in sysfs.
 func identifyDevice(folder string) (id hypervisor.DiskIdentity) {
 	folder, err := filepath.EvalSymlinks(folder)
 	if err != nil {
 		return id
 	}
-	read := func(name string) string {
-		text, _ := os.ReadFile(filepath.Join(folder, name)) // which attributes exist depends on the kind of device
-		return strings.TrimSpace(string(text))
-	}
+	read := func(name string) string { return attribute(folder, name) }
 	switch uuid, wwid, export := read("dm/uuid"), cmp.Or(read("wwid"), read("device/wwid")), read("backend"); {
 	case read("partition") != "":
 		if id = identifyDevice(filepath.Dir(folder)); id.ID != "" {
@@ -104,7 +138,7 @@ func identifyDevice(folder string) (id hypervisor.DiskIdentity) {
 	case strings.HasPrefix(uuid, "mpath-"): // it contains the WWID, and the paths below it come and go
 		id.ID, id.Backing = uuid, uuid
 	case uuid != "":
-		id.ID, id.Backing = uuid, backingOf(folder)
+		id.ID, id.Backing, id.Movable = uuid, backingOf(folder), true
 	case strings.HasPrefix(wwid, "naa.") || strings.HasPrefix(wwid, "eui.") || strings.HasPrefix(wwid, "uuid."):
 		id.ID, id.Backing = wwid, wwid
 	case wwid != "": // made of a model and a serial number, which emulated disks repeat

@@ -35,10 +35,30 @@ func TestIdentifyDevice(t *testing.T) {
 		"nbd0":     {ID: "nbd db", Backing: "nbd db"},
 		"vda":      {},
 		"dm-0":     {ID: "mpath-36002", Backing: "mpath-36002"},
-		"dm-1":     {ID: "LVM-one", Backing: "mpath-36002, naa.6001"},
-		"dm-2":     {ID: "LVM-two"},
+		"dm-1":     {ID: "LVM-one", Backing: "mpath-36002, naa.6001", Movable: true},
+		"dm-2":     {ID: "LVM-two", Movable: true},
 	} {
 		assert.Equal(t, want, identifyDevice(filepath.Join(sys, name)), name)
+	}
+}
+
+func TestInspectDevice(t *testing.T) {
+	sys := t.TempDir()
+	for name, text := range map[string]string{
+		"free/ro": "0", "free/free1/partition": "1", "protected/ro": "1",
+		"whole/holders/dm-0/dm/uuid": "LVM-one", "whole/holders/dm-0/dm/name": "guest-data",
+		"sda/sda2/partition": "2", "sda/sda2/holders/dm-1/dm/uuid": "LVM-two", "sda/sda2/holders/dm-1/dm/name": "guest-root",
+		"mpatha/holders/dm-2/dm/uuid": "part1-mpath-36001", "mpatha/holders/dm-2/dm/name": "mpatha1",
+		"mpathb/holders/dm-3/holders/dm-4/dm/uuid": "LVM-three", "mpathb/holders/dm-3/holders/dm-4/dm/name": "guest-swap",
+	} {
+		require.NoError(t, os.MkdirAll(filepath.Dir(filepath.Join(sys, name)), 0o700))
+		require.NoError(t, os.WriteFile(filepath.Join(sys, name), []byte(text+"\n"), 0o600))
+	}
+	for name, want := range map[string]hypervisor.DiskIdentity{
+		"free": {}, "protected": {ReadOnly: true}, "whole": {Activated: "guest-data"}, "sda": {Activated: "guest-root"},
+		"mpatha": {}, "mpathb": {Activated: "guest-swap"},
+	} {
+		assert.Equal(t, want, inspectDevice(filepath.Join(sys, name)), name)
 	}
 }
 

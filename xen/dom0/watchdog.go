@@ -5,7 +5,10 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
+	"strconv"
 	"strings"
+	"time"
 )
 
 // AllocateTimer implements hypervisor.Watchdog.
@@ -16,6 +19,33 @@ func (h *Dom0) SetTimer(timer int, seconds uint32) error { return h.watchdog.Set
 
 // CrashKernelLoaded implements hypervisor.Watchdog.
 func (h *Dom0) CrashKernelLoaded() (bool, error) { return h.watchdog.CrashKernelLoaded() }
+
+// HangTimeout implements hypervisor.Watchdog.
+func (h *Dom0) HangTimeout() (time.Duration, error) {
+	commandLine, err := h.watchdog.CommandLine()
+	return nmiWatchdogTimeout(commandLine), err
+}
+
+// nmiWatchdogTimeout returns the timeout that Xen's command line gives its NMI watchdog, or 0 if that is off. As in Xen's nmi.c, both
+// options switch it on or off, and the last one counts.
+func nmiWatchdogTimeout(commandLine string) time.Duration {
+	on, seconds := false, uint64(5)
+	for option := range strings.FieldsSeq(commandLine) {
+		switch name, value, _ := strings.Cut(option, "="); name {
+		case "watchdog":
+			on = slices.Contains([]string{"", "1", "yes", "on", "true", "enable", "force"}, value)
+		case "no-watchdog":
+			on = false
+		case "watchdog_timeout":
+			seconds, _ = strconv.ParseUint(value, 0, 32) // what is no number switches it off
+			on = seconds != 0
+		}
+	}
+	if !on {
+		return 0
+	}
+	return time.Duration(seconds) * time.Second
+}
 
 // timersRecord is in a file and not in xenstore, because the caller must not wait for xenstored.
 const timersRecord = "watchdog"

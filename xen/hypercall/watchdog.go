@@ -9,12 +9,16 @@ import (
 	"holdfast/xen/hypervisor"
 )
 
-// The numbers of xen.h, sched.h and kexec.h.
+// The numbers of xen.h, sched.h, kexec.h and version.h.
 const (
 	schedWatchdog  = 6
 	callKexec      = 37
 	kexecStatus    = 6
 	kexecTypeCrash = 1
+
+	callVersion        = 17
+	versionCommandLine = 9
+	commandLineBytes   = 1024
 )
 
 // AllocateTimer starts a free watchdog timer of the calling domain, and returns its number. A domain has two, and Xen does not record
@@ -59,4 +63,14 @@ func (x *Xen) CrashKernelLoaded() (bool, error) {
 		return false, fmt.Errorf("ask Xen for its crash kernel: %w", err)
 	}
 	return loaded == 1, nil
+}
+
+// CommandLine returns the options that Xen was booted with, which "xl info" calls xen_commandline.
+func (x *Xen) CommandLine() (string, error) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if _, err := x.call(callVersion, versionCommandLine, address(x.args)); err != nil {
+		return "", fmt.Errorf("ask Xen for its command line: %w", err)
+	}
+	return unix.ByteSliceToString(x.args[:commandLineBytes]), nil
 }

@@ -3,6 +3,7 @@ package hypervisor
 import (
 	"context"
 	"errors"
+	"time"
 )
 
 // SharedDisks are the disks of a guest on storage that both of its hosts reach. The guest uses them directly.
@@ -20,6 +21,8 @@ type SharedDisk struct {
 	ReadOnly bool   `json:"readOnly,omitempty"`
 	// ID is the DiskIdentity.ID that Path must have before the guest boots; empty: any.
 	ID string `json:"id,omitempty"`
+	// Backing is the same for DiskIdentity.Backing. The host that runs the guest keeps it up to date.
+	Backing string `json:"backing,omitempty"`
 }
 
 // DiskIdentity is what a host sees at the path of a disk.
@@ -30,8 +33,14 @@ type DiskIdentity struct {
 	// Backing names the storage that the disk is on now, such as the WWIDs of LUNs. Two hosts that report the same ID and Backing see
 	// the same disk. Empty: the storage has no such names.
 	Backing string `json:"backing,omitempty"`
+	// Movable means that the disk can get another Backing while a guest uses it, as a logical volume can.
+	Movable bool `json:"movable,omitempty"`
 	// Local means that no other host can reach it.
 	Local bool `json:"local,omitempty"`
+	// ReadOnly means that this host cannot write to it.
+	ReadOnly bool `json:"readOnly,omitempty"`
+	// Activated is a logical volume inside the disk that this host itself has activated, if there is one.
+	Activated string `json:"activated,omitempty"`
 }
 
 // SharedStorage is a Hypervisor whose guests can use shared disks. All of its methods may block for as long as the storage does.
@@ -68,6 +77,8 @@ type Watchdog interface {
 	SetTimer(timer int, seconds uint32) error
 	// CrashKernelLoaded reports whether an expired timer would start a crash kernel instead of resetting the host.
 	CrashKernelLoaded() (bool, error)
+	// HangTimeout returns after what time the host is reset if a CPU hangs, on which no timer could expire any more; 0: never.
+	HangTimeout() (time.Duration, error)
 	// StoreTimers atomically replaces a record that lasts as long as the timers do: over a restart of the daemon, and until the host
 	// boots. LoadTimers returns it, or nothing.
 	StoreTimers(record []byte) error

@@ -27,6 +27,7 @@ const xenOptions = "console=com1 com1=115200,8n1" +
 	" sched_ratelimit_us=20000" + // a domain runs for 20 ms, not 1, before another one takes its place
 	" timer_slop=10000000" + // timers strike every 10 ms at most: at their own rate they take half of the processor
 	" spec-ctrl=no,eager-fpu" + // nothing speculates here, and a lazy change of registers costs a trap
+	" watchdog watchdog_timeout=3" + // shared storage demands it, although the emulator has no counters that would raise the NMI
 	" bootscrub=0" // the emulator's memory is blank, and takes no room until it is touched
 
 // The options of the kernel: of dom0, and of a machine without Xen.

@@ -174,6 +174,8 @@ func (*sanHost) ProbeDisk(string) error           { return nil }
 func (*sanHost) InvalidateDisk(string) error      { return nil }
 func (*sanHost) CrashKernelLoaded() (bool, error) { return false, nil }
 
+func (*sanHost) HangTimeout() (time.Duration, error) { return 3 * time.Second, nil }
+
 // Each start of a member is a boot of its host, which no record of timers outlasts.
 func (*sanHost) StoreTimers([]byte) error    { return nil }
 func (*sanHost) LoadTimers() ([]byte, error) { return nil, nil }

@@ -211,13 +211,31 @@ func (m *protectCommands) chooseSharedHost(p *plan, r request, spec *guestconfig
 	return cmp.Or(second, others.First()), err
 }
 
-// checkSameDisks refuses a second host that does not see the disks that this one does.
+// checkSameDisks refuses a second host that does not see the disks that this one does, and disks that either could not use.
 func (m *protectCommands) checkSameDisks(spec *guestconfig.Spec, reports sharedReports, second model.NodeID, force bool) error {
 	for i, d := range spec.Disks {
 		if err := compareDisks(reports[m.node.Self()].Disks[i], reports[second].Disks[i], d.ReadOnly, force); err != nil {
 			return refuse(model.CodeSharedStorage, fmt.Sprintf("%s is not known to be the same disk on %s and %s: %v.",
 				d.Target, m.node.SelfName(), m.node.MemberName(second), err), "")
 		}
+		for _, id := range []model.NodeID{m.node.Self(), second} {
+			if err := checkDiskUse(m.node.MemberName(id), d, reports[id].Disks[i]); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// checkDiskUse refuses a writable disk that a host cannot write to, or whose contents it uses itself.
+func checkDiskUse(host string, d guestconfig.Disk, found hypervisor.DiskIdentity) error {
+	switch {
+	case d.ReadOnly:
+	case found.ReadOnly:
+		return refuse(model.CodeSharedStorage, fmt.Sprintf("%s cannot write to %s.", host, d.Target), "")
+	case found.Activated != "":
+		return refuse(model.CodeSharedStorage, fmt.Sprintf("LVM on %s has activated the volume %s inside %s, and could write to it beside the guest. "+
+			"Deactivate it there, and hide the disk from LVM.", host, found.Activated, d.Target), "")
 	}
 	return nil
 }
@@ -247,7 +265,8 @@ func (m *protectCommands) describeSharedDisks(
 ) (*hypervisor.SharedDisks, error) {
 	all := &hypervisor.SharedDisks{}
 	for i, d := range spec.Disks {
-		disk := hypervisor.SharedDisk{Name: d.Name, Path: d.Target, Size: here.Disks[i].Size, ReadOnly: d.ReadOnly, ID: here.Disks[i].ID}
+		found := here.Disks[i]
+		disk := hypervisor.SharedDisk{Name: d.Name, Path: d.Target, Size: found.Size, ReadOnly: d.ReadOnly, ID: found.ID, Backing: found.Backing}
 		if user := m.userOf(disk, model.Nodes(m.node.Self(), second), 0); user != "" {
 			return nil, fmt.Errorf("disk %s of %s: %s has its disk on %s", d.Name, spec.Definition.Name, user, d.Target)
 		}

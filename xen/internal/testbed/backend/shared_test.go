@@ -158,6 +158,19 @@ func TestSharedStorageIsRefused(t *testing.T) {
 		p.answer(r, refused, "/dev/shared/db is not known to be the same disk on b and a")
 		p.a.machine.MixUpDisks(false)
 
+		for _, m := range []*member{p.a, p.b} {
+			for _, timeout := range []time.Duration{0, 5 * time.Second} {
+				m.machine.SetHangTimeout(timeout)
+				p.answer(p.protectRequest(), refused, "Add watchdog watchdog_timeout=3 to Xen's command line")
+			}
+			m.machine.SetHangTimeout(3 * time.Second)
+			m.machine.AlterDisks(writeProtect)
+			p.answer(p.protectRequest(), refused, m.name+" cannot write to /dev/shared/db")
+			m.machine.AlterDisks(func(id *hypervisor.DiskIdentity) { id.Activated = "guest-root" })
+			p.answer(p.protectRequest(), refused, "LVM on "+m.name+" has activated the volume guest-root")
+			m.machine.AlterDisks(nil)
+		}
+
 		p.a.cutStorage("", true)
 		p.answer(p.protectRequest(), refused, "a did not report")
 		p.a.cutStorage("", false)

@@ -166,6 +166,8 @@ func (h hypervisorOf) SetTimer(number int, seconds uint32) error {
 
 func (hypervisorOf) CrashKernelLoaded() (bool, error) { return false, nil }
 
+func (hypervisorOf) HangTimeout() (time.Duration, error) { return 3 * time.Second, nil }
+
 func (h hypervisorOf) StoreTimers(record []byte) error {
 	return h.withFencing(func(f *fencing) { f.record = record })
 }

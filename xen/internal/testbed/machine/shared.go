@@ -29,6 +29,7 @@ type storagePath struct {
 	writers  map[string]*domain
 	boot     int
 	foreign  bool // its paths lead to other disks
+	alter    func(*hypervisor.DiskIdentity)
 }
 
 func sharedPath(name string) string { return "/dev/shared/" + name }
@@ -43,6 +44,11 @@ func (m *Machine) CutStorage(storage string, cut bool) {
 
 // MixUpDisks makes the paths of shared disks on this host lead to other disks of the same size, or ends that.
 func (m *Machine) MixUpDisks(on bool) { m.change(func() { m.path.foreign = on }) }
+
+// AlterDisks changes what this host reports of each shared disk from now on, or with nil ends that.
+func (m *Machine) AlterDisks(alter func(*hypervisor.DiskIdentity)) {
+	m.change(func() { m.path.alter = alter })
+}
 
 // takeSharedDisk checks, when a guest starts, that no other instance can still write, and that its host has nothing stale cached.
 func (d *domain) takeSharedDisk() {
@@ -129,6 +135,9 @@ func (h host) IdentifyDisk(device string) (id hypervisor.DiskIdentity, err error
 			name += "." + h.p.m.name
 		}
 		id = hypervisor.DiskIdentity{Size: v.diskSize(), ID: name, Backing: name}
+		if alter := h.p.m.path.alter; alter != nil {
+			alter(&id)
+		}
 		return nil
 	})
 	return id, err

@@ -13,6 +13,7 @@ type watchdog struct {
 	driftPPM    int
 	record      []byte
 	crashKernel bool
+	hangTimeout *time.Duration // nil: as the manual advises
 	expired     func()
 }
 
@@ -26,6 +27,9 @@ func (m *Machine) OnWatchdog(expired func()) { m.change(func() { m.watchdog.expi
 
 // LoadCrashKernel makes the hypervisor report a crash kernel, or none.
 func (m *Machine) LoadCrashKernel(loaded bool) { m.change(func() { m.watchdog.crashKernel = loaded }) }
+
+// SetHangTimeout changes what the hypervisor reports as the timeout of its NMI watchdog.
+func (m *Machine) SetHangTimeout(d time.Duration) { m.change(func() { m.watchdog.hangTimeout = &d }) }
 
 // DriftWatchdog lets the watchdog's clock run faster by so many parts per million, from now on.
 func (m *Machine) DriftWatchdog(ppm int) {
@@ -136,6 +140,17 @@ func (h host) CrashKernelLoaded() (loaded bool, err error) {
 		return nil
 	})
 	return loaded, err
+}
+
+func (h host) HangTimeout() (timeout time.Duration, err error) {
+	err = h.p.instant(func(w *watchdog) error {
+		timeout = 3 * time.Second
+		if w.hangTimeout != nil {
+			timeout = *w.hangTimeout
+		}
+		return nil
+	})
+	return timeout, err
 }
 
 func (h host) StoreTimers(record []byte) error {

@@ -2,7 +2,6 @@ package sharedstorage
 
 import (
 	"errors"
-	"fmt"
 	"time"
 
 	"holdfast/engine/model"
@@ -25,6 +24,8 @@ type Disks struct {
 
 	opening uint64 // the newest EffectOpen
 	failure string // why the last one failed
+
+	recording bool // the pool has yet to answer the order of followBacking
 }
 
 // New returns the disks of a VM, or nil if they are not shared.
@@ -45,7 +46,7 @@ func (d *Disks) Perform(e *model.Effect) {
 		d.opening = id
 		d.probes.AddOnce("open", d.open)
 	case model.EffectDisk:
-		d.probes.Add(func() { d.env.Later(model.Event{Kind: model.EventDisk, ID: id, Flags: errorFlag(d.probe())}) })
+		d.probes.Add(func() { d.env.Later(model.Event{Kind: model.EventDisk, ID: id, Flags: errorFlag(d.probeRunning())}) })
 	}
 }
 
@@ -60,7 +61,7 @@ func errorFlag(err error) model.Flags {
 func (d *Disks) open() {
 	err := d.host.checkWatchdog()
 	if err == nil {
-		err = d.verify()
+		err = d.verify(forBoot)
 	}
 	if err == nil {
 		err = d.probe()
@@ -78,21 +79,6 @@ func (d *Disks) open() {
 	})
 }
 
-// verify checks that each path still leads to the guest's disk: names such as /dev/sdb change when a host boots.
-func (d *Disks) verify() error {
-	for _, disk := range d.disks {
-		found, err := d.host.storage.IdentifyDisk(disk.Path)
-		switch {
-		case err != nil:
-			return err
-		case disk.ReadOnly:
-		case found.Local || disk.ID != "" && found.ID != disk.ID:
-			return fmt.Errorf("%s is not the disk that %s was protected with", disk.Path, d.env.Name)
-		}
-	}
-	return nil
-}
-
 // A failed probe costs a running guest a reboot, so a single error does not count.
 const probeTries, probeDelay = 3, 100 * time.Millisecond
 
@@ -103,6 +89,19 @@ func (d *Disks) probe() (err error) {
 		}
 	}
 	return err
+}
+
+// probeRunning is probe for the disks of a running guest, which must be writable too.
+func (d *Disks) probeRunning() error {
+	if err := d.probe(); err != nil {
+		return err
+	}
+	found, err := d.identify()
+	if err != nil {
+		return nil // the disks have answered, so this is no reason to reboot the guest
+	}
+	d.env.Node.Post(func() { d.followBacking(found) })
+	return d.checkWritable(found)
 }
 
 func (d *Disks) each(do func(path string) error) error {
@@ -134,7 +133,7 @@ func (h *Host) Fenced() bool { return h.watchdog.armed() }
 // or QEMU would otherwise read what was there before the other host ran the guest.
 func (d *Disks) Prepare() (devices []guestconfig.Device, err error) {
 	d.Close()
-	if err := errors.Join(d.endEmulated(), d.verify()); err != nil {
+	if err := errors.Join(d.endEmulated(), d.verify(forBoot)); err != nil {
 		return nil, err
 	}
 	for _, disk := range d.disks {

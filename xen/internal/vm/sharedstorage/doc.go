@@ -40,5 +40,6 @@
 // A daemon that dies keeps its lock until its last thread has left the kernel, so none of its writes can follow the next daemon's start.
 //
 // EffectOpen is answered by checking the watchdog and each disk's identity, and by reading with O_DIRECT. While the guest runs, such a
-// read is presented to the engine as a request of the guest.
+// read is presented to the engine as a request of the guest. A disk's identity includes the storage below it, which the host that runs
+// the guest keeps up to date in the definition.
 package sharedstorage

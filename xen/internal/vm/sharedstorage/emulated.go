@@ -54,7 +54,7 @@ func (d *Disks) serve(disk hypervisor.SharedDisk) error {
 	if d.servers[disk.Name] != nil {
 		return nil
 	}
-	if err := d.verify(); err != nil {
+	if err := d.verify(forRunningGuest); err != nil {
 		return err
 	}
 	s, err := serve(d.env.Node.Context(), disk.Path, d.socket(disk), func(err error) { d.env.Failed("serve a shared disk", err) })

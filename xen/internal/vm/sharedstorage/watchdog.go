@@ -17,7 +17,12 @@ var (
 		"Disable xen-watchdog.service and whatever uses the module xen_wdt, or reboot if neither is active")
 	errCrashKernel = errors.New("a crash kernel is loaded, which Xen's watchdog would start instead of resetting the host. " +
 		"Unload it with kexec -p -u, and disable kdump")
+	errHangUnnoticed = errors.New("a CPU that hangs could prevent the reset by Xen's watchdog. " +
+		"Add watchdog watchdog_timeout=3 to Xen's command line, and reboot")
 )
+
+// maxHangTimeout is the longest timeout of Xen's NMI watchdog that the lease's margin covers.
+const maxHangTimeout = 3 * time.Second
 
 // parked is the timeout of a timer that is not needed: 34 years. Stopping it would free it, and another program could take it.
 const parked = 1 << 30
@@ -118,6 +123,13 @@ func (w *watchdog) check() error {
 	loaded, err := w.device.CrashKernelLoaded()
 	if loaded {
 		return errCrashKernel
+	}
+	if err != nil {
+		return err
+	}
+	timeout, err := w.device.HangTimeout()
+	if err == nil && (timeout == 0 || timeout > maxHangTimeout) {
+		return errHangUnnoticed
 	}
 	return err
 }

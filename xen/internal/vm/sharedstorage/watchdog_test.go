@@ -41,6 +41,8 @@ func (x *xen) SetTimer(timer int, seconds uint32) error {
 	return x.call(func() { x.ends[timer-1] = (x.now + seconds) * min(seconds, 1) })
 }
 
+func (x *xen) HangTimeout() (time.Duration, error) { return maxHangTimeout, nil }
+
 func (x *xen) CrashKernelLoaded() (bool, error) { return false, nil }
 func (x *xen) StoreTimers(record []byte) error  { return x.call(func() { x.record = record }) }
 func (x *xen) LoadTimers() ([]byte, error)      { return x.record, nil }
