@@ -242,7 +242,7 @@ func TestSnapshotRetainsALeavingHostThatReboots(t *testing.T) {
 	})
 }
 
-func TestSnapshotRetainsItsLastHolderUntilLeaveHasWarned(t *testing.T) {
+func TestSnapshotRetainsItsLastHolderUntilItIsDeleted(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
 		p := twoDiskGuest(t, "ha")
 		succeeds(t, p.A, "snapshot", "take", "db", "A")
@@ -253,7 +253,9 @@ func TestSnapshotRetainsItsLastHolderUntilLeaveHasWarned(t *testing.T) {
 		mend()
 		time.Sleep(2 * time.Minute)
 		require.Contains(t, p.A.AwaitToDo("CANNOT_LEAVE", "", "b").Text, "a lacks the snapshot A of db")
-		require.Contains(t, succeeds(t, p.A, "leave", "b", "--within", "1m"), "would leave the pool with b: A of db")
+		require.Contains(t, isRefused(t, p.A, "leave", "b"), "would leave the pool with b: A of db")
+		succeeds(t, p.A, "snapshot", "delete", "db", "A", "--confirm", "db")
+		awaitLeft(p.A, "b")
 	})
 }
 

@@ -43,7 +43,7 @@ func TestOperatorCannotLoseSnapshots(t *testing.T) {
 		g.B.Await(func(s *v1.StatusResponse) bool { return len(find(s, "db").Snapshots) == 1 })
 		g.A.PowerOff()
 		awaitSilent(g.B, "a")
-		require.Contains(t, leave("a"), denied)
+		require.Contains(t, leave("a"), "would leave the pool with a")
 		require.NotContains(t, leave("w"), denied)
 	})
 }

@@ -1,7 +1,6 @@
 package manage
 
 import (
-	"context"
 	"fmt"
 	"slices"
 
@@ -11,7 +10,6 @@ import (
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/internal/core/events"
-	"holdfast/xen/internal/pool/catalogue"
 	"holdfast/xen/internal/pool/copies"
 )
 
@@ -96,26 +94,6 @@ func (m *core) awaitingSuccessors(vms []model.VMID) *v1.Operation {
 		if slices.Contains(vms, c.VM) && (lacksCopy(&c) || m.hasBadBlocks(c.VM, c.Homes)) {
 			text := fmt.Sprintf("The new copy of %s does not have every block yet. Keep the disks of the host that leaves.", m.node.VMName(c.VM))
 			return &v1.Operation{State: v1.Operation_RUNNING, Code: codeName(model.CodeNotProtected), Text: text}
-		}
-	}
-	return nil
-}
-
-// giveUpSnapshots withdraws an unreachable host from some snapshots that only it holds, so that they do not retain it. It keeps their
-// files, and enters them again if it returns in time. This must not be called in the loop.
-func (m *core) giveUpSnapshots(ctx context.Context, host model.NodeID, ids map[model.VMID][]string) error {
-	for vm := range ids {
-		err := m.node.Rewrite(ctx, func() (model.Order, error) {
-			c := catalogue.Read(m.node, vm)
-			for _, id := range ids[vm] {
-				if e := c.Find(id); e != nil && e.Holders == model.Nodes(host) {
-					e.Holders = 0
-				}
-			}
-			return catalogue.Write(m.node, vm, c)
-		})
-		if err != nil {
-			return err
 		}
 	}
 	return nil

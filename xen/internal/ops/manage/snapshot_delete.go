@@ -126,43 +126,25 @@ func (m *core) guardSnapshots(p *plan, force bool) error {
 	return nil
 }
 
-// lastHeldBy returns the descriptions and the IDs of the snapshots that a host has, and no other that stays has intact.
-func (m *core) lastHeldBy(host model.NodeID) (only []string, ids map[model.VMID][]string) {
+// guardLastHolder refuses to let a host leave with a snapshot that no other has intact.
+func (m *core) guardLastHolder(p *plan) error {
+	host := p.order.Node
 	others := m.node.Members().Staying().Without(host) & m.heard()
-	ids = map[model.VMID][]string{}
+	var only []string
 	for _, c := range m.node.VMs() {
 		for _, e := range catalogue.Read(m.node, c.VM).Snapshots {
 			if e.Holders.Has(host) && (e.Intact() & others).Empty() {
 				only = append(only, e.Name+" of "+m.node.VMName(c.VM))
-				ids[c.VM] = append(ids[c.VM], e.ID)
 			}
 		}
 	}
-	return only, ids
-}
-
-// abandonsSnapshots reports whether a leave command would lose snapshots, which then needs an administrator like their deletion.
-func (m *core) abandonsSnapshots(r request) bool {
-	host := m.node.FindMember(r.argument("member"))
-	if host == model.NoNode || m.heard().Has(host) {
-		return false
-	}
-	only, _ := m.lastHeldBy(host)
-	return len(only) > 0
-}
-
-// guardLastHolder refuses to let a host leave with a snapshot that no other has intact. For one that is unreachable, it warns.
-func (m *core) guardLastHolder(p *plan) error {
-	host := p.order.Node
-	only, ids := m.lastHeldBy(host)
 	if len(only) == 0 {
 		return nil
 	}
-	text := fmt.Sprintf("These snapshots would leave the pool with %s: %s.", p.member, events.Some(only))
+	advice := "Delete them, or wait until another host has them, which needs a level above none."
 	if !m.heard().Has(host) {
-		p.warning += " " + text
-		p.followUp = func(ctx context.Context) error { return m.giveUpSnapshots(ctx, host, ids) }
-		return nil
+		advice = "Bring " + p.member + " back, or delete them if it is lost for good."
 	}
-	return refuse(model.CodeOnlyCopy, text+" Delete them, or wait until another host has them, which needs a level above none.", "holdfast snapshot list")
+	text := fmt.Sprintf("These snapshots would leave the pool with %s: %s. %s", p.member, events.Some(only), advice)
+	return refuse(model.CodeOnlyCopy, text, "holdfast snapshot list")
 }

@@ -95,7 +95,7 @@ func (m *Manager) table() map[string]command {
 		// Members.
 		"maintain":       {role: api.Operator, form: formOfMaintain, inspect: m.moves.inspectMaintain, impact: m.moves.evacuationImpact},
 		"drop_twins":     {role: api.Operator, plan: m.moves.planDropTwins},
-		"leave":          {role: api.Operator, adminIf: m.abandonsSnapshots, line: typed("leave {member}"), inspect: m.moves.inspectLeave, impact: m.moves.leaveImpact},
+		"leave":          {role: api.Operator, inspect: m.moves.inspectLeave, impact: m.moves.leaveImpact},
 		"resume":         {role: api.Operator, inspect: m.moves.inspectResume, impact: says(resumeImpact)},
 		"clear":          {role: api.Operator, plan: m.planClear, impact: says(clearImpact)},
 		"restart_daemon": {role: api.Admin, line: typed("upgrade {member}"), inspect: m.disruptions.inspectRestartDaemon},
