@@ -197,6 +197,32 @@ func TestRevertIsInterrupted(t *testing.T) {
 	}
 }
 
+func TestRevertLosesItsHost(t *testing.T) {
+	t.Parallel()
+	for _, level := range []string{"ha", "ft"} {
+		for _, step := range []string{"a keeps", "a writes"} {
+			daemontest.RunVirtual(t, level+", while "+step, func(t *testing.T) {
+				g := newPatchedGuest(t, level)
+				g.revertUntil(step, errors.New("no power"))
+				time.Sleep(time.Second) // the other members hear of the operation
+				g.A.PowerOff()
+				time.Sleep(time.Minute)
+				require.Equal(t, afterPatch, g.reads(g.B))
+				for _, m := range []*daemontest.Member{g.B, g.W} {
+					require.Contains(t, succeeds(t, m, "events"), "A revert or restore of db was interrupted on a")
+					require.Regexp(t, `revert db to the snapshot good +failed +It was interrupted on a`, succeeds(t, m, "operations"))
+				}
+
+				g.A.PowerOn()
+				g.settlesWith(afterPatch)
+				require.Empty(t, g.A.Status().ToDoItems)
+				succeeds(t, g.W, "migrate", "db")
+				g.serves(g.A, afterPatch)
+			})
+		}
+	}
+}
+
 func TestRevertFallsBackToAFullResync(t *testing.T) {
 	t.Parallel()
 	for _, step := range []string{"b stages", "b writes", "b opens"} {

@@ -226,6 +226,7 @@ var (
 	BackupOverdue      = define("backup-overdue", Warning, "The scheduled backup of {vm} is overdue.").clearedBy("backup-stored", "forgotten").reportedAs(ProblemBackupOverdue)
 	BackupPruneFailed  = define("backup-prune-failed", Warning, "{host} could not delete old backups of {vm} in {destination}: {reason}.").alerting()
 	Restored           = define("restored", Normal, "The disks of {vm} were restored from a backup.").planned()
+	RestoreInterrupted = define("restore-interrupted", Warning, "A revert or restore of {vm} was interrupted on {member}, so its disks are as they were. Repeat the command.").copied()
 	Reverted           = variant("restored", Normal, "The disks of {vm} were reverted to a snapshot.")
 	vmCleared          = define("vm-cleared", Normal, "{vm} is back in service, because its disks were replaced.")
 	RestoreFailed      = define("restore-failed", Warning, "{author} asked to {action}. Nothing was changed: {reason}.")

@@ -132,7 +132,7 @@ func New(cfg Config) *Manager {
 	m := assemble(cfg)
 	m.replacer = replace.New(replace.Config{
 		Node: cfg.Node, Events: cfg.Events, Metrics: cfg.Metrics, Cluster: cfg.Cluster, Guests: cfg.Guests, Volumes: cfg.Volumes,
-		Inventory: cfg.Inventory, Activity: cfg.Activity, Snapshots: cfg.Snapshots, Start: m.power.startForRestart,
+		Inventory: cfg.Inventory, Activity: cfg.Activity, Snapshots: cfg.Snapshots, Operations: cfg.Operations, Start: m.power.startForRestart,
 	})
 	cfg.Node.OnNotice(m.reverter.notice)
 	cfg.Cluster.OnRegister(m.reverter.afterBoot)

@@ -21,7 +21,9 @@
 //
 //	before stop      nothing has happened, and the stage is swept away
 //	before decide    the restart is left: this member's next daemon, or any other member meanwhile, starts the VM as it was
-//	after decide     the chosen host completes the work as soon as it can
+//	after decide     the chosen host completes the work as soon as it can. If it stays unreachable, the other home takes the
+//	                 decision back as keep-copy would, and starts the VM as it was, unless that was off before
+//	after start      the VM has its new disks, and only one copy until the other home has them too
 //
 // The function next is the machine, and is pure. A Runner reads its state in the node's loop, and performs each step outside. The
 // orders that follow from the documents are each for one generation of the VM, so several members may be at them at once.

@@ -91,7 +91,11 @@ func (r *run) orderFor(now *moment, s *state) model.Order {
 	switch now.action {
 	case requestRestart:
 		seconds := uint32((r.job.Shutdown + time.Second - 1) / time.Second)
-		return r.node.Write(guest.ShutdownTimeKey(id), guest.ShutdownTime{Seconds: &seconds, Gen: gen, RestartBy: r.node.Self()})
+		restart := guest.ShutdownTime{Seconds: &seconds, Gen: gen, RestartBy: r.node.Self()}
+		if r.replaces() {
+			restart.Operation = r.job.Record.ID()
+		}
+		return r.node.Write(guest.ShutdownTimeKey(id), restart)
 	case stopInAnyGeneration:
 		return model.Order{Kind: model.OrderStop, VM: id}
 	case stop:

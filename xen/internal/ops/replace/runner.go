@@ -16,6 +16,7 @@ import (
 	"holdfast/xen/internal/pool/activity"
 	"holdfast/xen/internal/pool/cluster"
 	"holdfast/xen/internal/pool/inventory"
+	"holdfast/xen/internal/pool/operations"
 	"holdfast/xen/internal/vm/guest"
 	"holdfast/xen/internal/vm/volume"
 )
@@ -34,15 +35,16 @@ const (
 
 // Config is what a Runner works with.
 type Config struct {
-	Node      *node.Node
-	Events    *events.Log
-	Metrics   *metrics.Set
-	Cluster   *cluster.Cluster
-	Guests    *guest.Host
-	Volumes   *volume.Store
-	Inventory *inventory.Inventory
-	Activity  *activity.Tracker
-	Snapshots *snapshots.Keeper
+	Node       *node.Node
+	Events     *events.Log
+	Metrics    *metrics.Set
+	Cluster    *cluster.Cluster
+	Guests     *guest.Host
+	Volumes    *volume.Store
+	Inventory  *inventory.Inventory
+	Activity   *activity.Tracker
+	Snapshots  *snapshots.Keeper
+	Operations *operations.Registry
 
 	// Start starts a VM whose guest has ended, as the command start does, provided that the log still has its restart. With mayWait it
 	// fails rather than start the VM without its pending changes. A refusal that only an operator can end is Definite.
@@ -56,6 +58,8 @@ type Runner struct {
 
 	// claims counts for each VM the jobs that look after its documents, which are therefore not adopted. It belongs to the loop.
 	claims map[model.VMID]int
+	// heardAt is when each member was last heard, or this one had no quorum to tell. It belongs to the loop too.
+	heardAt [model.MaxNode + 1]time.Time
 }
 
 // New returns a Runner, and registers it with the cluster.

@@ -7,6 +7,7 @@
 // change. A copy counts as running only while its owner is reachable and says so.
 // Otherwise it is shown as NOT_KNOWN: for good if that daemon has ended, and until it returns if it was only cut off.
 // The exception is the record of a rollout, which often reboots that owner. Each member ends its copy with the outcome in the pool's log.
+// Likewise, a member that takes back an interrupted revert or restore ends that record for all.
 //
 // Records are not in the control log, so they need no quorum and do not concern members of earlier releases. They are not on disk
 // either: a daemon that starts gets them from the others, and the events are the durable history.
@@ -120,6 +121,29 @@ func (r *Registry) EndRollout(id string, outcome *v1.Operation) {
 	defer r.mu.Unlock()
 	r.rollout, r.rolloutOutcome = id, outcome
 	r.announce()
+}
+
+// FailAbandoned ends an operation whose work this member has taken back. It returns false if that has an outcome, or its owner is among
+// the members that are heard and still follows it. An owner that was only cut off may yet return with a later revision.
+func (r *Registry) FailAbandoned(id string, heard model.NodeSet, text string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	e := r.entries[id]
+	if e == nil { // its owner did not get to send it
+		return true
+	}
+	if !isRunning(e.op) || isRunning(r.view(e, heard)) {
+		return false
+	}
+	op := proto.CloneOf(e.op)
+	setProgress(op, &v1.Operation{State: v1.Operation_FAILED, Code: "FAILED", Text: text})
+	op.Ended = timestamppb.Now()
+	op.Revision++
+	r.version++
+	r.entries[id] = &entry{op: op, version: r.version, stored: time.Now()}
+	r.announce()
+	r.cfg.Node.Soon(r.sendToAll)
+	return true
 }
 
 // Work is an operation that is running, as far as that matters to other operations.

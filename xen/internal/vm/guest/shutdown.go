@@ -19,6 +19,8 @@ type ShutdownTime struct {
 	// RestartBy is the member that starts the VM again, if the stop is part of a restart. Seconds is set then, because the next stop of
 	// any release replaces such a document.
 	RestartBy model.NodeID `json:"restartBy,omitempty"`
+	// Operation is the ID of the revert or restore for which that restart stops the VM, if there is one.
+	Operation string `json:"operation,omitempty"`
 }
 
 // PendingRestart returns that document if it belongs to a restart.
