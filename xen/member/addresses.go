@@ -91,14 +91,14 @@ func ChangeAddresses(path string, to Config) (changed bool, err error) {
 	if err := want.Check(); err != nil || reflect.DeepEqual(want, old.WithAddressesOf(old)) {
 		return false, err
 	}
-	if err := ReplaceFile(PreviousConfig(path), []byte(text), 0o644); err != nil {
+	if err := replaceConfig(PreviousConfig(path), path, []byte(text)); err != nil {
 		return false, err
 	}
 	edited := editAddresses(text, old, want)
 	if got, err := parseConfig(edited); err != nil || !reflect.DeepEqual(got, want) { // it has dotted keys or inline tables
 		return true, want.Write(path)
 	}
-	return true, ReplaceFile(path, []byte(edited), 0o644)
+	return true, replaceConfig(path, path, []byte(edited))
 }
 
 func editAddresses(text string, old, want Config) string {

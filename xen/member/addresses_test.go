@@ -3,6 +3,7 @@ package member
 import (
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -65,4 +66,35 @@ func TestChangeAddressesWithDottedKeys(t *testing.T) {
 	got, err := ReadConfig(path)
 	require.NoError(t, err)
 	require.Equal(t, Config{Network: Network{Management: "10.2.0.11", Port: Port}, Disks: Disks{Folder: "/srv"}, Peers: &Peers{"b": "10.2.0.12"}}, got)
+}
+
+func TestChangeAddressesKeepsModeAndOwner(t *testing.T) {
+	for name, text := range map[string]string{
+		"edited":    "[network]\nmanagement = '10.0.0.11'\n",
+		"rewritten": "network.management = '10.0.0.11'\n",
+	} {
+		path := filepath.Join(t.TempDir(), "holdfast.toml")
+		require.NoError(t, os.WriteFile(path, []byte(text), 0o600))
+		require.NoError(t, os.WriteFile(PreviousConfig(path), nil, 0o644))
+		require.NoError(t, os.Chmod(path, 0o640))
+		user, group := os.Geteuid(), os.Getegid()
+		if user == 0 {
+			user, group = 4711, 4712
+		}
+		require.NoError(t, os.Chown(path, user, group))
+
+		config, err := ReadConfig(path)
+		require.NoError(t, err)
+		config.Network.Management = "10.2.0.11"
+		changed, err := ChangeAddresses(path, config)
+		require.NoError(t, err)
+		require.True(t, changed)
+		for _, file := range []string{path, PreviousConfig(path)} {
+			info, err := os.Stat(file)
+			require.NoError(t, err)
+			owner := info.Sys().(*syscall.Stat_t)
+			require.Equal(t, os.FileMode(0o640), info.Mode(), "%s: %s", name, file)
+			require.Equal(t, []int{user, group}, []int{int(owner.Uid), int(owner.Gid)}, "%s: %s", name, file)
+		}
+	}
 }

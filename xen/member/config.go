@@ -231,12 +231,12 @@ func (n *Network) Addresses() [model.NumLinks]string {
 	return all
 }
 
-// Write stores the configuration for people to read and change.
+// Write stores the configuration for people to read and change. An existing file keeps its mode and owner.
 func (c *Config) Write(path string) error {
 	text := "# Settings of this machine. Everything else is stored in the pool. To validate this file: holdfastd --check\n"
 	body, err := toml.Marshal(c)
 	if err != nil {
 		return err
 	}
-	return ReplaceFile(path, append([]byte(text), body...), 0o644)
+	return replaceConfig(path, path, append([]byte(text), body...))
 }

@@ -157,6 +157,11 @@ func setAside(folder string, patterns ...string) error {
 
 // ReplaceFile writes a whole file durably, or leaves what is there.
 func ReplaceFile(path string, content []byte, mode fs.FileMode) error {
+	return replaceFile(path, content, func(f *os.File) error { return errors.Join(inheritOwner(f), f.Chmod(mode)) })
+}
+
+// replaceFile calls setAccess while the new file is still empty.
+func replaceFile(path string, content []byte, setAccess func(*os.File) error) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
 	}
@@ -164,7 +169,7 @@ func ReplaceFile(path string, content []byte, mode fs.FileMode) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(inheritOwner(f), f.Chmod(mode)); err != nil {
+	if err := setAccess(f); err != nil {
 		return errors.Join(err, f.Close(), os.Remove(f.Name()))
 	}
 	if err := atomicfile.ReplaceWith(f, path, content); err != nil {

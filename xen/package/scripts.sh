@@ -60,7 +60,12 @@ prepare_config() {
 	# The package does not own this file: holdfast init writes it.
 	[ -e "$config" ] || install -D -m 644 /usr/share/holdfast/holdfast.toml "$config"
 	if [ "$package" = holdfast-witness ]; then
-		chmod a+rX "${config%/*}" "$config"
+		chmod a+rX "${config%/*}"
+		# A file that root has closed to other users is opened only to the daemon.
+		if [ -z "$(find "$config" -perm -o=r)" ]; then
+			chgrp "$witness" "$config"
+			chmod g+r "$config"
+		fi
 	fi
 }
 

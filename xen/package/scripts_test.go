@@ -174,6 +174,19 @@ func TestWitnessPackageRefusesAHost(t *testing.T) {
 	}
 }
 
+func TestWitnessPackageKeepsTheConfigurationPrivate(t *testing.T) {
+	c := newComputer(t, true)
+	c.pkg = "holdfast-witness"
+	c.stub("bin/chgrp", record)
+	config := filepath.Join(c.root, "etc/holdfast/holdfast.toml")
+	c.write("etc/holdfast/holdfast.toml", "")
+	require.NoError(t, os.Chmod(config, 0o600))
+	require.Contains(t, c.run("postinst", "configure", "1"), "chgrp holdfast-witness /etc/holdfast/holdfast.toml")
+	info, err := os.Stat(config)
+	require.NoError(t, err)
+	require.Equal(t, os.FileMode(0o640), info.Mode())
+}
+
 // TestInstalledAgain: a member whose package was removed starts with the computer again when it is back, and nobody else does.
 func TestInstalledAgain(t *testing.T) {
 	for _, enabled := range []bool{true, false} {
