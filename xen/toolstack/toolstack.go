@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"holdfast/xen/hypercall"
+	"holdfast/xen/internal/base/redact"
 	"holdfast/xen/xenstore"
 )
 
@@ -105,7 +106,7 @@ func run(ctx context.Context, args ...string) error {
 	cmd.WaitDelay = time.Second // if xl create is killed, the child that waits for the device model stays, and keeps the output open
 	said, err := cmd.CombinedOutput()
 	if err != nil && !errors.Is(err, exec.ErrWaitDelay) {
-		return fmt.Errorf("%w: xl %s: %w: %s", ErrTool, strings.Join(args, " "), err, strings.TrimSpace(string(said)))
+		return fmt.Errorf("%w: xl %s: %w: %s", ErrTool, strings.Join(args, " "), err, strings.TrimSpace(string(redact.Secrets(said))))
 	}
 	return nil
 }

@@ -39,3 +39,11 @@ func TestRunDoesNotWaitForAChildOfXL(t *testing.T) {
 		require.NoError(t, child.Close())
 	}
 }
+
+func TestErrorOfXLHasNoPassword(t *testing.T) {
+	folder := t.TempDir()
+	script := "#!/bin/sh\necho 'config:3: near vncpasswd=\"s3cr3t\"' >&2\nexit 1\n"
+	require.NoError(t, os.WriteFile(filepath.Join(folder, "xl"), []byte(script), 0o700))
+	t.Setenv("PATH", folder)
+	require.ErrorContains(t, run(t.Context(), "create"), "near vncpasswd=(hidden)")
+}

@@ -8,10 +8,10 @@ package bundle
 import (
 	"bytes"
 	"context"
-	"regexp"
 	"time"
 
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/base/redact"
 )
 
 const (
@@ -76,37 +76,8 @@ func (s Source) file(content []byte, err error) *v1.SupportFile {
 		_, f.Content, _ = bytes.Cut(content[len(content)-MaxFileBytes:], []byte("\n"))
 		f.Truncated = true
 	}
-	if f.Content = scrub(f.Content); err != nil {
-		f.Error = string(bytes.ToValidUTF8(scrub([]byte(err.Error())), []byte("?")))
+	if f.Content = redact.Secrets(f.Content); err != nil {
+		f.Error = string(bytes.ToValidUTF8(redact.Secrets([]byte(err.Error())), []byte("?")))
 	}
 	return f
-}
-
-// Holdfast logs no secret, but the programs whose output it passes on may: xl quotes a guest's configuration in its errors.
-var secretPatterns = []struct {
-	hint        string // in lower case; the pattern is slow, and is only tried on lines that have this
-	pattern     *regexp.Regexp
-	replacement string
-}{
-	// Invitations, and users' tokens and credentials.
-	{"hf", regexp.MustCompile(`\b(hf[a-z]?\d-)[\w.=-]{16,}`), "${1}(hidden)"},
-	// The user and password in any URL, and the path of a web server's.
-	{"://", regexp.MustCompile(`(://)[^\s/@"]+@`), "${1}(hidden)@"},
-	{"://", regexp.MustCompile(`\b(https?://[^\s/?"\\]+)[/?][^\s"\\]+`), "${1}/(hidden)"},
-	// A setting of xl.cfg(5), perhaps within a JSON string.
-	{"passw", regexp.MustCompile(`(?i)(passw(?:or)?d ?= ?)(?:\\".*?\\"|"[^"\n]*"|'[^'\n]*'|[^\s,"'\\]+)`), "${1}(hidden)"},
-}
-
-func scrub(text []byte) []byte {
-	clean := make([]byte, 0, len(text))
-	for line := range bytes.Lines(text) {
-		lower := bytes.ToLower(line)
-		for _, s := range secretPatterns {
-			if bytes.Contains(lower, []byte(s.hint)) {
-				line = s.pattern.ReplaceAll(line, []byte(s.replacement))
-			}
-		}
-		clean = append(clean, line...)
-	}
-	return clean
 }

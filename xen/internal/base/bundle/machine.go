@@ -12,6 +12,8 @@ import (
 	"runtime"
 	"strings"
 	"time"
+
+	"holdfast/xen/internal/base/redact"
 )
 
 // Versions is the source with the version of this program.
@@ -24,12 +26,13 @@ func Versions(program, version string) Source {
 // comment matches to the end of the line. No valid setting but a path can contain a "#".
 var comment = regexp.MustCompile(`#.*`)
 
-// ConfigFile is the source with a machine's holdfast.toml. No setting in it is secret, but people note all sorts of things in comments.
+// ConfigFile is the source with a machine's holdfast.toml. People note all sorts of things in comments, so those are left out.
 // It is not parsed, because a mistake in it may be why the daemon is down.
 func ConfigFile(path string) Source {
 	return Source{"holdfast.toml", "the machine's settings, without comments", func(context.Context) ([]byte, error) {
 		text, err := ReadEnd(path)
-		return comment.ReplaceAll(text, nil), err
+		// A password in a backup script may contain a "#", and would no longer be recognized without its end.
+		return comment.ReplaceAll(redact.Secrets(text), nil), err
 	}}
 }
 

@@ -13,6 +13,8 @@ import (
 	"unicode"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/xen/internal/base/redact"
 )
 
 // stallTimeout is how long a script may take no input, or run on after the last, before it is killed.
@@ -55,20 +57,27 @@ func outcome(ctx context.Context, err error, output *errorTail) error {
 	return fmt.Errorf("the command ended with %w", err)
 }
 
+// Far more of a script's errors is kept than shown, because a secret is recognized by what precedes it.
+const (
+	keptBytes  = 16 << 10
+	shownBytes = 300
+)
+
 // errorTail keeps the end of a script's errors.
 type errorTail struct{ tail []byte }
 
 func (l *errorTail) Write(b []byte) (int, error) {
-	const most = 300
 	l.tail = append(l.tail, b...)
-	l.tail = l.tail[max(0, len(l.tail)-most):]
+	l.tail = l.tail[max(0, len(l.tail)-keptBytes):]
 	return len(b), nil
 }
 
-// String returns it as one line of valid text.
+// String returns it as one line of valid text that viewers may read.
 func (l *errorTail) String() string {
+	text := redact.Secrets(l.tail)
+	text = text[max(0, len(text)-shownBytes):]
 	separates := func(r rune) bool { return unicode.IsSpace(r) || unicode.IsControl(r) }
-	return strings.Join(strings.FieldsFunc(strings.ToValidUTF8(string(l.tail), ""), separates), " ")
+	return strings.Join(strings.FieldsFunc(strings.ToValidUTF8(string(text), ""), separates), " ")
 }
 
 // discardedOutput is the standard output of a script that stores a backup.
