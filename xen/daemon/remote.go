@@ -17,11 +17,11 @@ import (
 type Remote = member.API
 
 func (p *parts) openRemote(cfg *Config) {
+	p.access = access.New(access.Config{
+		Node: p.node, Cluster: p.cluster, Events: p.events, Pool: cfg.Pool, State: cfg.State, Clock: cfg.Clock, Patience: cfg.patience(),
+	})
 	c := remote.Config{
-		Access: access.New(access.Config{
-			Node: p.node, Cluster: p.cluster, Events: p.events, Pool: cfg.Pool, State: cfg.State, Clock: cfg.Clock, Patience: cfg.patience(),
-		}),
-		Events: p.events, Log: cfg.Log, Pool: cfg.Pool, Machine: cfg.Remote,
+		Access: p.access, Events: p.events, Log: cfg.Log, Pool: cfg.Pool, Machine: cfg.Remote,
 		Handlers: func() (routes, files http.Handler) { return api.Handler(operators{p.manager, p}), console.Handler() },
 	}
 	if cfg.Network != nil {

@@ -56,6 +56,7 @@ import (
 	"holdfast/xen/internal/vm/guestnet"
 	"holdfast/xen/internal/vm/sharedstorage"
 	"holdfast/xen/internal/vm/volume"
+	"holdfast/xen/internal/web/access"
 	"holdfast/xen/internal/web/remote"
 	"holdfast/xen/journal"
 	"holdfast/xen/link"
@@ -85,6 +86,7 @@ type parts struct {
 	snapshots   *snapshots.Keeper
 	placement   *placement.Controller
 	overrides   *overrides.Tracker
+	access      *access.Manager
 	rpo         *rpo.Tracker
 	backups     *backup.Scheduler
 	folders     *backup.Registry
@@ -267,7 +269,11 @@ func (p *parts) openManagement(cfg *Config) {
 		Node: p.node, Events: p.events, Cluster: p.cluster, Guests: p.guests, Volumes: p.volumes, Toolstack: p.toolstack,
 		Metrics: p.metrics, Pool: cfg.Pool, Clock: cfg.Clock, Activity: p.activity,
 	})
-	p.overrides = overrides.New(overrides.Config{Node: p.node, Events: p.events, Cluster: p.cluster, State: cfg.State})
+	p.overrides = overrides.New(overrides.Config{
+		Node: p.node, Events: p.events, Cluster: p.cluster, State: cfg.State,
+		RepeatRevocations: func(ctx context.Context, void *pool.State) error { return p.access.RepeatRevocations(ctx, void) },
+		RemoveMember:      p.removeMember,
+	})
 	p.rpo = rpo.New(rpo.Config{Node: p.node, Cluster: p.cluster, State: cfg.State})
 	p.placement = placement.New(placement.Config{
 		Node: p.node, Events: p.events, Cluster: p.cluster, Guests: p.guests, Inventory: p.inventory, Activity: p.activity,
@@ -312,6 +318,16 @@ func (p *parts) openManagement(cfg *Config) {
 		Node: p.node, Events: p.events, Cluster: p.cluster, Status: p.status, Guests: p.manager, History: p.history, Simulated: cfg.Simulated,
 		Operations: p.operations,
 	})
+}
+
+// removeMember gives the command leave on the pool's own behalf.
+func (p *parts) removeMember(ctx context.Context, name string) error {
+	request := &v1.DoRequest{Confirm: name, NoWait: true, Order: &v1.DoRequest_Leave{Leave: &v1.AboutMember{Member: name}}}
+	answer, err := p.manager.Do(ctx, api.Giver{Name: "Holdfast", Role: api.Admin}, request)
+	if err == nil && answer.State == v1.DoResponse_REFUSED {
+		return errors.New(answer.Text)
+	}
+	return err
 }
 
 func (p *parts) openNetcheck(cfg *Config) {

@@ -59,6 +59,7 @@ const (
 	DocumentDestinations     = 17
 	DocumentRollout          = 18
 	DocumentShares           = 19
+	DocumentGrantOrigins     = 20
 )
 
 // MemberDocument says where a member is reached, and what it runs guests with.

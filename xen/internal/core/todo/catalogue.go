@@ -70,6 +70,7 @@ var (
 	DroppedEarlier   = define("DROPPED_EARLIER", "{vm} may lack writes of an earlier VM of its name, which an override has dropped.").resolvedBy("clear")
 	Revived          = define("REVIVED", "An override has brought back {vm}, which had been removed.").resolvedBy("clear")
 	RolledBack       = define("ROLLED_BACK", "An override may have undone changes to {vm}.").resolvedBy("clear")
+	SettingsUndone   = define("SETTINGS_UNDONE", "An override may have undone changes to the pool's settings, policies, users or members.").resolvedBy("clear")
 )
 
 // To-dos about the copies of disks.

@@ -5,12 +5,14 @@ import (
 	"holdfast/xen/internal/pool/overrides"
 )
 
-// overridesToDo returns an item for each VM that a quorum override has dropped, revived or rolled back.
+// overridesToDo returns an item for each VM that a quorum override has dropped, revived or rolled back, and one for the settings.
 func (r *Reporter) overridesToDo() []todo.Item {
 	var items []todo.Item
 	for _, change := range r.cfg.Overrides.Open() {
 		kind := todo.RolledBack
 		switch {
+		case change.VM == 0:
+			kind = todo.SettingsUndone
 		case change.Kind == overrides.Dropped && r.node.FindVM(change.Name) != 0:
 			kind = todo.DroppedEarlier
 		case change.Kind == overrides.Dropped:
@@ -18,7 +20,7 @@ func (r *Reporter) overridesToDo() []todo.Item {
 		case change.Kind == overrides.Revived:
 			kind = todo.Revived
 		}
-		items = append(items, kind.Item(change.Name, "", asItem(r.cfg.Overrides.Describe(change))))
+		items = append(items, kind.Item(change.VMName(), "", asItem(r.cfg.Overrides.Describe(change))))
 	}
 	return items
 }

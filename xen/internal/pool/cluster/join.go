@@ -1,9 +1,11 @@
 package cluster
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
@@ -11,6 +13,7 @@ import (
 	"time"
 
 	"holdfast/engine/model"
+	"holdfast/engine/pool"
 	"holdfast/xen/internal/core/node"
 	"holdfast/xen/link"
 	"holdfast/xen/member"
@@ -119,6 +122,33 @@ func (c *Cluster) redeem(m *link.Member, secret []byte) (role member.Role, err e
 		return c.node.Write(invitationsKey, all), cmp.Or(member.CheckName(m.Name), c.checkVacancy(m.Name, role))
 	})
 	return role, err
+}
+
+// RepeatRedemptions ends the invitations that a quorum override has opened again. void is the replaced state, whose log differs from
+// the index fork on. If the invitations changed there, those made since the override end too.
+// RepeatRedemptions is not for the loop.
+func (c *Cluster) RepeatRedemptions(ctx context.Context, void *pool.State, fork uint64) error {
+	var unused []member.Invitation
+	document := void.Document(invitationsKey)
+	if document.Revision < fork || json.Unmarshal([]byte(document.Data), &unused) != nil {
+		return nil
+	}
+	errNone := errors.New("no invitation was opened again")
+	err := c.node.Rewrite(ctx, func() (model.Order, error) {
+		all := c.invitations()
+		kept := slices.DeleteFunc(slices.Clone(all), func(i member.Invitation) bool {
+			isUnused := slices.ContainsFunc(unused, func(other member.Invitation) bool { return bytes.Equal(other.Digest, i.Digest) })
+			return !isUnused && c.cfg.Clock().Before(i.Expires)
+		})
+		if len(kept) == len(all) {
+			return model.Order{}, errNone
+		}
+		return c.node.Write(invitationsKey, kept), nil
+	})
+	if errors.Is(err, errNone) {
+		return nil
+	}
+	return err
 }
 
 // Admit makes a machine a member, and returns what it has to know. Several may join at once, also through other members: a number belongs

@@ -22,6 +22,8 @@ func (t *Tracker) Describe(c Change) string {
 	case c.Kind == Revived:
 		return fmt.Sprintf("An override brought back %s, which had been removed from the pool. To remove it again: %s, then %s. To keep it: holdfast clear",
 			c.Name, api.Command("stop", c.Name), api.Command("forget", c.Name))
+	case c.VM == 0:
+		return fmt.Sprintf("An override may have undone %s. Repeat what you still want, then run: holdfast clear", events.List(c.Undone))
 	}
 	return fmt.Sprintf("An override may have rolled back %s, and undone %s. Check the VM and repeat what you still want, then run: holdfast clear",
 		c.Name, events.Named(t.node, events.List(c.Undone)))

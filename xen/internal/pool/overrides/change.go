@@ -19,7 +19,7 @@ const (
 	Dropped Kind = "dropped"
 	// Revived means that the host had missed that the VM was removed. The pool has it again.
 	Revived Kind = "revived"
-	// RolledBack means that the host had missed a change of the VM.
+	// RolledBack means that the host had missed a change of the VM, or of the pool itself if the VM is 0.
 	RolledBack Kind = "rolled-back"
 )
 
@@ -34,7 +34,8 @@ type Key struct {
 // Change is what one override has done to one VM.
 type Change struct {
 	Key
-	// Gen is the VM's newest generation that one of the Reporters knew. The other fields describe that generation.
+	// Gen is the VM's newest generation that one of the Reporters knew. The other fields describe that generation. For the
+	// pool itself it is an index of the log.
 	Gen       model.Gen     `json:"generation"`
 	Reporters model.NodeSet `json:"reporters"`
 
@@ -50,6 +51,14 @@ type Change struct {
 
 	// Closed says that the change is no longer a to-do.
 	Closed bool `json:"closed,omitempty"`
+}
+
+// VMName returns the name of the VM, or "" for a change of the pool itself.
+func (c *Change) VMName() string {
+	if c.VM == 0 {
+		return ""
+	}
+	return c.Name
 }
 
 // Device is a device or file that a dropped VM brought into the pool.
@@ -87,7 +96,7 @@ func firstUnknownOverride(of, to *pool.State) uint64 {
 	return 0
 }
 
-// compare returns what happens to the VMs when the state valid replaces void. Their logs differ from the index fork on.
+// compare returns what happens to the VMs and the pool when the state valid replaces void. Their logs differ from the index fork on.
 func compare(void, valid *pool.State, fork uint64, reporter model.NodeID) []Change {
 	var changes []Change
 	add := func(kind Kind, state *pool.State, vm pool.Config, change Change) {
@@ -109,6 +118,10 @@ func compare(void, valid *pool.State, fork uint64, reporter model.NodeID) []Chan
 		if valid.Past(vm.VM) < void.Past(vm.VM) {
 			add(Revived, valid, vm, Change{})
 		}
+	}
+	if undone := undoneForPool(void, valid, fork); len(undone) > 0 {
+		key := Key{Override: fork, Kind: RolledBack, Name: thePool}
+		changes = append(changes, Change{Key: key, Gen: model.Gen(void.Applied()), Reporters: model.Nodes(reporter), Undone: undone})
 	}
 	return changes
 }

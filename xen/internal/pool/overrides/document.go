@@ -43,6 +43,8 @@ func merge(list []Change, reports ...Change) []Change {
 		case report.Gen <= known.Gen:
 		case report.Newest != known.Newest && known.Closed:
 			list[i] = reopen(known, report)
+		case report.VM == 0 && !slices.Equal(report.Undone, known.Undone): // the operator has not accepted these
+			list[i] = report
 		default:
 			list[i] = report
 			list[i].NameTaken, list[i].Closed = known.NameTaken, known.Closed
@@ -71,7 +73,7 @@ func closeResolved(list []Change, state *pool.State) {
 	for i := range list {
 		c := &list[i]
 		if c.Kind != Dropped {
-			c.Closed = c.Closed || state.VM(c.VM).Gen == 0
+			c.Closed = c.Closed || c.VM != 0 && state.VM(c.VM).Gen == 0
 			continue
 		}
 		c.Devices = slices.Clone(c.Devices) // other lists share them

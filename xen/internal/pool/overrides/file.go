@@ -17,6 +17,8 @@ type unpublished struct {
 	// Replaced is a snapshot of the pool's state from before the log was emptied, until there is a new state to compare it with.
 	Replaced []byte   `json:"replaced,omitempty"`
 	Changes  []Change `json:"changes,omitempty"`
+	// Revoking has snapshots of replaced states, until their revocations have been repeated.
+	Revoking [][]byte `json:"revoking,omitempty"`
 }
 
 func readFile(path string) (unpublished, error) {

@@ -1,5 +1,6 @@
-// Package overrides names the VMs that a quorum override has dropped, revived or rolled back. The overriding host cannot know them,
-// because it has missed those decisions. The members that made them find out when its log replaces theirs.
+// Package overrides names the VMs that a quorum override has dropped, revived or rolled back, and the settings that it has undone. The
+// overriding host cannot know them, because it has missed those decisions. The members that made them find out when its log replaces
+// theirs, and then also repeat the revocations of access that it has missed.
 //
 //	the replaced state ─┐
 //	                    ├─ compare ─► this member's file ─► the pool's document ─► events, to-dos, the check in protect
@@ -30,6 +31,10 @@ type Config struct {
 	Events  *events.Log
 	Cluster *cluster.Cluster
 	State   string // the state directory
+	// RepeatRevocations takes from users what they had lost in a replaced state. It is called outside the loop until it succeeds.
+	RepeatRevocations func(context.Context, *pool.State) error
+	// RemoveMember is the command leave, with its refusals.
+	RemoveMember func(ctx context.Context, name string) error
 }
 
 // Tracker finds and publishes changes. Its methods are for the loop, unless they say otherwise.
@@ -41,6 +46,7 @@ type Tracker struct {
 	changes   []Change // the published ones and this member's own, unless stale is set
 	stale     bool
 	announced map[Key]bool
+	atStart   *pool.State // with all entries that the log had when the daemon started; may be nil
 }
 
 // New returns a Tracker, and registers it with the node, which must not have started yet.
@@ -50,6 +56,9 @@ func New(cfg Config) *Tracker {
 		cfg.Node.Log().Error("cannot tell which VMs an override has changed", "error", err)
 	}
 	t := &Tracker{cfg: cfg, node: cfg.Node, own: own, stale: true}
+	if t.atStart, err = cfg.Node.Engine().AfterOverride(); err != nil {
+		cfg.Node.Log().Error("cannot read the last entries of the log", "error", err)
+	}
 	cfg.Node.OnStateChange(t.follow)
 	cluster.Handle(cfg.Cluster, methodState, t.answerState)
 	return t
@@ -91,6 +100,7 @@ func (t *Tracker) report(void *pool.State) bool {
 	if fork == 0 {
 		return false
 	}
+	t.keepRevocations(void)
 	// The override may also have rolled back the list of what earlier ones did.
 	t.own.Changes = slices.Concat(t.own.Changes, published(void), compare(void, t.node.Pool(), fork, t.node.Self()))
 	return true
@@ -150,6 +160,9 @@ func (t *Tracker) Close(ctx context.Context, accepted []Change) error {
 // Run announces and publishes changes until the daemon ends. It is not for the loop.
 func (t *Tracker) Run() {
 	for t.node.Tick(node.PollInterval) {
+		if err := t.repeatRevocations(); err != nil {
+			t.node.Log().Debug("the revocations that an override has undone are not repeated yet", "reason", err)
+		}
 		var write model.Order
 		err := t.node.Do(func() {
 			t.announce()
@@ -170,7 +183,7 @@ func (t *Tracker) announce() {
 	for _, c := range t.Open() {
 		open[c.Key] = true
 		if !t.announced[c.Key] {
-			t.cfg.Events.Say(events.Overridden, c.Name, "", t.Describe(c))
+			t.cfg.Events.Say(events.Overridden, c.VMName(), "", t.Describe(c))
 		}
 	}
 	t.announced = open

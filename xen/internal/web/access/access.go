@@ -203,14 +203,26 @@ func (m *Manager) rewrite(ctx context.Context, change func() (model.Order, error
 	timeout := fmt.Errorf("the pool has not confirmed the change within %v. It may still take effect", limit)
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, timeout)
 	defer cancel()
-	err := m.node.Rewrite(ctx, func() (model.Order, error) {
-		if !m.node.Decides() {
-			return model.Order{}, fmt.Errorf("%s has no quorum, so it cannot change who has access", m.node.SelfName())
+	for changed := false; !changed; {
+		err := m.node.Rewrite(ctx, func() (model.Order, error) {
+			if !m.node.Decides() {
+				return model.Order{}, fmt.Errorf("%s has no quorum, so it cannot change who has access", m.node.SelfName())
+			}
+			order, err := change()
+			if err != nil {
+				return model.Order{}, err
+			}
+			origins, needed := m.storeOrigins()
+			changed = !needed
+			if needed {
+				return origins, nil
+			}
+			return order, nil
+		})
+		if err != nil {
+			return err
 		}
-		return change()
-	})
-	if err == nil {
-		_, err = m.Refresh()
 	}
+	_, err := m.Refresh()
 	return err
 }
