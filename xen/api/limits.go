@@ -52,7 +52,7 @@ var maxLength = byField(map[int]string{
 
 	// Paths, secrets and other lines.
 	4 << 10: `Apply.file_name ChangeDisc.iso Claim.device CreateVM.iso Configure.add_nics DoRequest.order_id Import.folder LogInRequest.secret NewDisk.device
-		PasswordLogInRequest.password SetPasswordRequest.password SetPasswordRequest.current_password
+		PasswordLogInRequest.password PasswordLogInRequest.new_password SetPasswordRequest.password SetPasswordRequest.current_password
 		RemovePasswordRequest.current_password ConfirmTOTPRequest.current_password
 		PollRequest.revision RedeemRequest.secret RestoreBackup.backup SetDestination.folder ExportSource.paths
 		DoRequest.root_password AddSSHKey.key FromExport.accepted_problems`,
@@ -81,7 +81,7 @@ var labels = byField(map[string]string{
 	"the folder":           `SetDestination.folder`,
 	"the user name":        `CreateLinkRequest.user InviteUserRequest.user PasswordLogInRequest.user SetPasswordRequest.user`,
 	"the password":         `PasswordLogInRequest.password`,
-	"the new password":     `SetPasswordRequest.password`,
+	"the new password":     `SetPasswordRequest.password PasswordLogInRequest.new_password`,
 	"the current password": `SetPasswordRequest.current_password RemovePasswordRequest.current_password ConfirmTOTPRequest.current_password`,
 	"the code":             `PasswordLogInRequest.code ConfirmTOTPRequest.code`,
 })

@@ -30,7 +30,7 @@ type Config struct {
 	Journal journal.Storage
 	// Run is a folder in memory, for what only has to outlive the daemon; empty: there is none.
 	Run string
-	// ConfigFile is the machine's holdfast.toml, for support bundles; empty: there is none.
+	// ConfigFile is the machine's holdfast.toml, for support bundles and to find the set-up password; empty: there is none.
 	ConfigFile string
 	// InspectMachine lets doctor and support bundles look at the machine that runs the daemon: /sys, /proc and its logs. The daemon then
 	// also probes its disks, and configures the NICs that return. Without it, the member counts as simulated.

@@ -2,6 +2,8 @@ package daemon
 
 import (
 	"context"
+	"errors"
+	"io/fs"
 	"net/http"
 
 	"holdfast/xen/api"
@@ -19,6 +21,7 @@ type Remote = member.API
 func (p *parts) openRemote(cfg *Config) {
 	p.access = access.New(access.Config{
 		Node: p.node, Cluster: p.cluster, Events: p.events, Pool: cfg.Pool, State: cfg.State, Clock: cfg.Clock, Patience: cfg.patience(),
+		SetupPassword: cfg.setupPassword(),
 	})
 	c := remote.Config{
 		Access: p.access, Events: p.events, Log: cfg.Log, Pool: cfg.Pool, Machine: cfg.Remote,
@@ -28,6 +31,18 @@ func (p *parts) openRemote(cfg *Config) {
 		c.Listen = cfg.Network.Listen
 	}
 	p.remote = remote.New(c)
+}
+
+// setupPassword returns the hash of the machine's set-up password, or "". A witness may not read its own, but creates no pool either.
+func (cfg *Config) setupPassword() string {
+	if cfg.ConfigFile == "" || cfg.Hypervisor == nil {
+		return ""
+	}
+	hash, err := member.ReadSetupPassword(cfg.ConfigFile)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		cfg.Log.Warn("cannot tell whether a user still has the set-up password", "error", err)
+	}
+	return hash
 }
 
 // LoopbackConsole returns the console and the API, with log-in, for a plain HTTP listener at a loopback address such as 127.0.0.1:8080.

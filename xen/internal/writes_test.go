@@ -84,6 +84,7 @@ var writers = map[string]map[string]int{
 		"xen/internal/ops/setup/certificate.go": 1,
 		"xen/internal/ops/setup/debian.go":      3,
 		"xen/internal/ops/setup/finish.go":      2,
+		"xen/internal/ops/setup/page.go":        1,
 	},
 	"a guest's own writes to its shared disk, whose identity has just been verified, and their socket": {
 		"xen/internal/vm/sharedstorage/server.go": 2,

@@ -11,6 +11,7 @@ import (
 	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
+	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 )
 
@@ -78,6 +79,9 @@ func (a *asking) printUsers(list *v1.ListUsersResponse) error {
 			password = "yes, with TOTP"
 		case u.HasPassword:
 			password = "yes"
+		}
+		if u.NewPasswordRequired {
+			password += ", but still the set-up password. To replace it: " + api.Command("access", "password", u.Name)
 		}
 		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", u.Name, u.Role, added, strings.Join(uses, ", "), password)
 	}

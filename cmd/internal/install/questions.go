@@ -256,7 +256,7 @@ func (q *interview) askName() error {
 }
 
 func (q *interview) askPassword() error {
-	q.say("\nThe password is for root and for the browser. It needs at least 10 characters.")
+	q.say("\nThe password is for root and for the set-up page. It needs at least 10 characters.")
 	if q.Serial == "" {
 		q.say("The keyboard has the US layout.")
 	}

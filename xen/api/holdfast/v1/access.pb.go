@@ -837,18 +837,19 @@ func (x *ListUsersResponse) GetConsoles() []*Console {
 }
 
 type User struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Role          string                 `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"`
-	AddedBy       string                 `protobuf:"bytes,3,opt,name=added_by,json=addedBy,proto3" json:"added_by,omitempty"`
-	Added         *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=added,proto3" json:"added,omitempty"`
-	Credentials   uint32                 `protobuf:"varint,5,opt,name=credentials,proto3" json:"credentials,omitempty"`                      // on how many machines the command line is logged in
-	InvitedUntil  *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=invited_until,json=invitedUntil,proto3" json:"invited_until,omitempty"` // while a token is open
-	Temporary     bool                   `protobuf:"varint,7,opt,name=temporary,proto3" json:"temporary,omitempty"`                          // a viewer whom the responding member let in while it had no quorum, for one session
-	HasPassword   bool                   `protobuf:"varint,8,opt,name=has_password,json=hasPassword,proto3" json:"has_password,omitempty"`
-	HasTotp       bool                   `protobuf:"varint,9,opt,name=has_totp,json=hasTotp,proto3" json:"has_totp,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state               protoimpl.MessageState `protogen:"open.v1"`
+	Name                string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Role                string                 `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"`
+	AddedBy             string                 `protobuf:"bytes,3,opt,name=added_by,json=addedBy,proto3" json:"added_by,omitempty"`
+	Added               *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=added,proto3" json:"added,omitempty"`
+	Credentials         uint32                 `protobuf:"varint,5,opt,name=credentials,proto3" json:"credentials,omitempty"`                      // on how many machines the command line is logged in
+	InvitedUntil        *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=invited_until,json=invitedUntil,proto3" json:"invited_until,omitempty"` // while a token is open
+	Temporary           bool                   `protobuf:"varint,7,opt,name=temporary,proto3" json:"temporary,omitempty"`                          // a viewer whom the responding member let in while it had no quorum, for one session
+	HasPassword         bool                   `protobuf:"varint,8,opt,name=has_password,json=hasPassword,proto3" json:"has_password,omitempty"`
+	HasTotp             bool                   `protobuf:"varint,9,opt,name=has_totp,json=hasTotp,proto3" json:"has_totp,omitempty"`
+	NewPasswordRequired bool                   `protobuf:"varint,10,opt,name=new_password_required,json=newPasswordRequired,proto3" json:"new_password_required,omitempty"` // at the next log-in with the password
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *User) Reset() {
@@ -940,6 +941,13 @@ func (x *User) GetHasPassword() bool {
 func (x *User) GetHasTotp() bool {
 	if x != nil {
 		return x.HasTotp
+	}
+	return false
+}
+
+func (x *User) GetNewPasswordRequired() bool {
+	if x != nil {
+		return x.NewPasswordRequired
 	}
 	return false
 }
@@ -1106,7 +1114,7 @@ const file_holdfast_v1_access_proto_rawDesc = "" +
 	"\x11ListUsersResponse\x12'\n" +
 	"\x05users\x18\x01 \x03(\v2\x11.holdfast.v1.UserR\x05users\x12\x18\n" +
 	"\aenabled\x18\x02 \x01(\bR\aenabled\x120\n" +
-	"\bconsoles\x18\x03 \x03(\v2\x14.holdfast.v1.ConsoleR\bconsoles\"\xba\x02\n" +
+	"\bconsoles\x18\x03 \x03(\v2\x14.holdfast.v1.ConsoleR\bconsoles\"\xee\x02\n" +
 	"\x04User\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x19\n" +
@@ -1116,7 +1124,9 @@ const file_holdfast_v1_access_proto_rawDesc = "" +
 	"\rinvited_until\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\finvitedUntil\x12\x1c\n" +
 	"\ttemporary\x18\a \x01(\bR\ttemporary\x12!\n" +
 	"\fhas_password\x18\b \x01(\bR\vhasPassword\x12\x19\n" +
-	"\bhas_totp\x18\t \x01(\bR\ahasTotp\"S\n" +
+	"\bhas_totp\x18\t \x01(\bR\ahasTotp\x122\n" +
+	"\x15new_password_required\x18\n" +
+	" \x01(\bR\x13newPasswordRequired\"S\n" +
 	"\x11RemoveUserRequest\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x10\n" +
 	"\x03all\x18\x02 \x01(\bR\x03all\x12\x18\n" +

@@ -76,6 +76,7 @@ declare namespace API {
     temporary: boolean;
     hasPassword: boolean;
     hasTotp: boolean;
+    newPasswordRequired: boolean;
   }
   interface RemoveUserRequest {
     user: string;
@@ -386,10 +387,12 @@ declare namespace API {
     user: string;
     password: string;
     code: string;
+    newPassword: string;
   }
   interface PasswordLogInResponse {
     session?: Session;
     codeRequired: boolean;
+    newPasswordRequired: boolean;
   }
   interface SetPasswordRequest {
     user: string;

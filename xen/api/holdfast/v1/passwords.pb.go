@@ -30,7 +30,8 @@ type PasswordLogInRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	User          string                 `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"` // in any case, unless two users differ only in that
 	Password      string                 `protobuf:"bytes,2,opt,name=password,proto3" json:"password,omitempty"`
-	Code          string                 `protobuf:"bytes,3,opt,name=code,proto3" json:"code,omitempty"` // of a user with TOTP
+	Code          string                 `protobuf:"bytes,3,opt,name=code,proto3" json:"code,omitempty"`                                  // of a user with TOTP
+	NewPassword   string                 `protobuf:"bytes,4,opt,name=new_password,json=newPassword,proto3" json:"new_password,omitempty"` // only after new_password_required
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -86,12 +87,22 @@ func (x *PasswordLogInRequest) GetCode() string {
 	return ""
 }
 
+func (x *PasswordLogInRequest) GetNewPassword() string {
+	if x != nil {
+		return x.NewPassword
+	}
+	return ""
+}
+
 type PasswordLogInResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Session       *Session               `protobuf:"bytes,1,opt,name=session,proto3" json:"session,omitempty"`
-	CodeRequired  bool                   `protobuf:"varint,2,opt,name=code_required,json=codeRequired,proto3" json:"code_required,omitempty"` // instead of a session: repeat the request with a code
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Session      *Session               `protobuf:"bytes,1,opt,name=session,proto3" json:"session,omitempty"`
+	CodeRequired bool                   `protobuf:"varint,2,opt,name=code_required,json=codeRequired,proto3" json:"code_required,omitempty"` // instead of a session: repeat the request with a code
+	// Instead of a session: the password is the one that the pool was created with, which is usually root's. Repeat the request with a
+	// new_password. A member without quorum cannot change it, and begins a viewer's session.
+	NewPasswordRequired bool `protobuf:"varint,3,opt,name=new_password_required,json=newPasswordRequired,proto3" json:"new_password_required,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *PasswordLogInResponse) Reset() {
@@ -134,6 +145,13 @@ func (x *PasswordLogInResponse) GetSession() *Session {
 func (x *PasswordLogInResponse) GetCodeRequired() bool {
 	if x != nil {
 		return x.CodeRequired
+	}
+	return false
+}
+
+func (x *PasswordLogInResponse) GetNewPasswordRequired() bool {
+	if x != nil {
+		return x.NewPasswordRequired
 	}
 	return false
 }
@@ -489,14 +507,16 @@ var File_holdfast_v1_passwords_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_passwords_proto_rawDesc = "" +
 	"\n" +
-	"\x1bholdfast/v1/passwords.proto\x12\vholdfast.v1\x1a\x18holdfast/v1/access.proto\"Z\n" +
+	"\x1bholdfast/v1/passwords.proto\x12\vholdfast.v1\x1a\x18holdfast/v1/access.proto\"}\n" +
 	"\x14PasswordLogInRequest\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x1a\n" +
 	"\bpassword\x18\x02 \x01(\tR\bpassword\x12\x12\n" +
-	"\x04code\x18\x03 \x01(\tR\x04code\"l\n" +
+	"\x04code\x18\x03 \x01(\tR\x04code\x12!\n" +
+	"\fnew_password\x18\x04 \x01(\tR\vnewPassword\"\xa0\x01\n" +
 	"\x15PasswordLogInResponse\x12.\n" +
 	"\asession\x18\x01 \x01(\v2\x14.holdfast.v1.SessionR\asession\x12#\n" +
-	"\rcode_required\x18\x02 \x01(\bR\fcodeRequired\"\xb1\x01\n" +
+	"\rcode_required\x18\x02 \x01(\bR\fcodeRequired\x122\n" +
+	"\x15new_password_required\x18\x03 \x01(\bR\x13newPasswordRequired\"\xb1\x01\n" +
 	"\x12SetPasswordRequest\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x1a\n" +
 	"\bpassword\x18\x02 \x01(\tR\bpassword\x12\x12\n" +

@@ -92,8 +92,12 @@ func (s *service) clearUnfinished() error {
 
 // openConsole gives a new pool the user admin, and switches remote access on.
 func (s *service) openConsole(ctx context.Context) error {
+	hash, err := member.ReadSetupPassword(s.ConfigFile)
+	if err != nil {
+		return err
+	}
 	settings := &v1.PoolSettings{Values: map[string]string{"remote.enabled": "on"}}
-	admin := &v1.SetPasswordRequest{User: "admin", Role: api.Admin.Name(), Hash: s.hash}
+	admin := &v1.SetPasswordRequest{User: "admin", Role: api.Admin.Name(), Hash: hash}
 	return s.retry(ctx, func() error {
 		if err := s.do(ctx, &v1.DoRequest{Order: &v1.DoRequest_Settings{Settings: settings}}); err != nil {
 			return err

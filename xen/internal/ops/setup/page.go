@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -25,7 +26,7 @@ const pagePath = "/holdfast.v1.Setup/"
 func (s *service) newPage() *remote.Guarded {
 	return &remote.Guarded{
 		Log:     s.Log,
-		Accepts: func(given string) bool { return password.Matches(s.hash, given) },
+		Accepts: s.isSetupPassword,
 		Calls: map[string]remote.GuardedCall{
 			pagePath + "Describe": step(s, false, s.describe),
 			pagePath + "Create":   step(s, false, s.create),
@@ -40,6 +41,28 @@ func (s *service) newPage() *remote.Guarded {
 			console.Handler().ServeHTTP(w, r)
 		}),
 	}
+}
+
+// isSetupPassword checks the page's password. On a machine from the image that is root's, so one that root has replaced must stop working.
+func (s *service) isSetupPassword(given string) bool {
+	hash, err := member.ReadSetupPassword(s.ConfigFile)
+	if err != nil {
+		s.Log.Error("cannot check a password", "error", err)
+		return false
+	}
+	if _, err := os.Stat(s.path(receiptFile)); err != nil {
+		return password.Matches(hash, given)
+	}
+	if !s.System.IsRootPassword(given) {
+		return false
+	}
+	if !password.Matches(hash, given) { // the stored hash becomes the first password of a new pool
+		if err := member.ReplaceFile(member.SetupPasswordPath(s.ConfigFile), []byte(password.Hash(given)), 0o600); err != nil {
+			s.Log.Error("cannot store the set-up password", "error", err)
+			return false
+		}
+	}
+	return true
 }
 
 // candidate is a machine that is in no pool.

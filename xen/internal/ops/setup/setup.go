@@ -26,22 +26,20 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 
 	"holdfast/xen/api"
 	rpc "holdfast/xen/api/holdfast/v1/holdfastv1connect"
 	"holdfast/xen/internal/base/cabling"
-	"holdfast/xen/internal/base/password"
 	"holdfast/xen/internal/web/remote"
 	"holdfast/xen/member"
 )
 
 // The service's files, beside holdfast.toml. The state folder will not do, because on a witness it does not belong to root.
 const (
-	passwordFile    = "setup-password"
 	certificateFile = "setup-certificate.pem"
+	receiptFile     = "installed" // the installer writes it
 	unfinishedFile  = "setup-unfinished"
 )
 
@@ -85,7 +83,6 @@ type System interface {
 type service struct {
 	Config
 	ctx  context.Context // ends with the service
-	hash string          // of the installer's password
 	pool rpc.PoolClient
 
 	mu            sync.Mutex
@@ -96,17 +93,13 @@ type service struct {
 // Run serves until ctx ends. On a machine without the installer's password it returns at once.
 func Run(ctx context.Context, cfg Config) error {
 	s := &service{Config: cfg, ctx: ctx, pool: api.Dial(filepath.Join(cfg.Run, member.Socket))}
-	text, err := os.ReadFile(s.path(passwordFile))
+	_, err := member.ReadSetupPassword(s.ConfigFile)
 	if errors.Is(err, fs.ErrNotExist) {
-		s.Log.Info("there is nothing to do without a password", "file", s.path(passwordFile))
+		s.Log.Info("there is nothing to do without a password", "reason", err)
 		return nil
 	}
 	if err != nil {
 		return err
-	}
-	s.hash = strings.TrimSpace(string(text))
-	if err := password.CheckHash(s.hash); err != nil {
-		return fmt.Errorf("%s: %w", s.path(passwordFile), err)
 	}
 	s.page, s.sponsor = s.newPage(), s.newSponsor()
 	defer s.close()

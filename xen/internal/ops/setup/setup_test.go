@@ -212,11 +212,32 @@ func interruptCreate(t *testing.T) *installed.Machine {
 	return a
 }
 
+func TestPageFollowsRootsPasswordOnAMachineFromTheImage(t *testing.T) {
+	t.Parallel()
+	a := installed.NewSite(t).Install("a", member.Host)
+	a.PowerOff()
+	former := a.Password
+	a.Password = "root's new password"
+	require.NoError(t, os.WriteFile(a.Path("installed"), nil, 0o600))
+	a.PowerOn()
+	require.Equal(t, http.StatusUnauthorized, post(a.Console+"/holdfast.v1.Setup/Describe", object{"password": former}, nil).status)
+
+	ask(a, "Create", object{"pool": "plant"}).ok(t)
+	logIn := func(password string) reply {
+		return post(a.Console+rpc.PasswordsLogInProcedure, object{"user": "admin", "password": password}, nil)
+	}
+	require.Equal(t, http.StatusUnauthorized, logIn(former).status)
+	require.Contains(t, logIn(a.Password).text, "newPasswordRequired")
+}
+
 func TestInterruptedCreateIsFinished(t *testing.T) {
 	t.Parallel()
 	a := interruptCreate(t)
 	a.PowerOn()
-	session := post(a.Console+rpc.PasswordsLogInProcedure, object{"user": "admin", "password": a.Password}, nil)
+	logIn := object{"user": "admin", "password": a.Password}
+	require.Contains(t, post(a.Console+rpc.PasswordsLogInProcedure, logIn, nil).text, "newPasswordRequired")
+	logIn["newPassword"] = "password of the console"
+	session := post(a.Console+rpc.PasswordsLogInProcedure, logIn, nil)
 	require.Contains(t, session.text, `"admin"`)
 	require.NoFileExists(t, a.Path("setup-unfinished"))
 }

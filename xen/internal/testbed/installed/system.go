@@ -59,6 +59,7 @@ func (s system) StartDaemon(context.Context) error {
 	}
 	cfg := daemon.NewConfig(identity, config.Network.Addresses())
 	cfg.State, cfg.Log, cfg.Remote, cfg.Simulated, cfg.Boot = s.Path(""), s.log(), config.API, true, "boot"
+	cfg.ConfigFile = s.Path("holdfast.toml")
 	cfg.Engine.Timing.SuspectAfter = 3 * time.Second // for a busy machine
 	if s.role == member.Host {
 		cfg.Hypervisor, cfg.Disks = s.Guests, daemon.Disks{Folder: filepath.Join(s.Folder, "disks"), Sockets: s.Path("")}

@@ -40,10 +40,23 @@ func (s *server) open(t *testing.T) *tab {
 	return b
 }
 
-func (s *server) logIn(t *testing.T, route string) *tab {
+// consolePassword replaces the first password of admin.
+const consolePassword = "password of the console"
+
+// replaceFirstPassword is the first log-in to a new pool.
+func (s *server) replaceFirstPassword(t *testing.T) {
 	b := s.open(t)
 	b.Click("input[name=user]")
 	b.Press("admin\t" + installedPassword + "\r")
+	b.Click("input[name=newPassword]")
+	b.Press(consolePassword + "\t" + consolePassword + "\r")
+	b.See(chromium.Live)
+}
+
+func (s *server) logIn(t *testing.T, route string) *tab {
+	b := s.open(t)
+	b.Click("input[name=user]")
+	b.Press("admin\t" + consolePassword + "\r")
 	b.See(chromium.Live)
 	b.Visit(route)
 	return b
@@ -102,6 +115,7 @@ func (s site) createPool(t *testing.T) {
 	b.Click("[data-action=choose-create]")
 	b.AnswerStep("create", "plant", "create")
 	b.reach(chromium.SetupStep("done"))
+	s.a.replaceFirstPassword(t)
 }
 
 func (s *server) join(t *testing.T, through *server, replace bool) {

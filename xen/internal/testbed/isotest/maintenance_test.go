@@ -85,7 +85,7 @@ func (s maintainedSite) firstBootWithShares(t *testing.T) {
 }
 
 func (s maintainedSite) createServingGuests(t *testing.T) {
-	s.a.run(t, "echo '"+installedPassword+"' | holdfast access password admin --role admin; holdfast settings remote.enabled=on")
+	s.a.run(t, "echo '"+consolePassword+"' | holdfast access password admin --role admin; holdfast settings remote.enabled=on")
 	s.onBoth(t, func(t *testing.T, host *server) { host.download(t, guestFile(""), "vmlinuz", "ramdisk") })
 	s.onBoth(t, func(t *testing.T, host *server) {
 		if host == s.a {

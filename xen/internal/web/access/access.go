@@ -40,6 +40,8 @@ type Config struct {
 	Clock   func() time.Time
 	// Patience multiplies the time limits; 0 means 1.
 	Patience int
+	// SetupPassword is the hash of this machine's set-up password; empty: it has none.
+	SetupPassword string
 }
 
 // Manager is one member's access control.

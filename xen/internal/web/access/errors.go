@@ -18,6 +18,9 @@ var ErrAnonymous = fail(connect.CodeUnauthenticated, "You are not logged in. "+n
 // ErrCodeRequired is the answer to the right password without a code, for a user with TOTP.
 var ErrCodeRequired = errors.New("a code is required")
 
+// ErrNewPasswordRequired is the answer to a log-in that would succeed, if the user has to replace the password first.
+var ErrNewPasswordRequired = errors.New("a new password is required")
+
 // ErrCurrentPassword refuses a change whose author has not given the right password. The session goes on.
 var ErrCurrentPassword = fail(connect.CodePermissionDenied, "Your current password is wrong.")
 
@@ -37,6 +40,7 @@ var (
 	errTooManyCodes = fail(connect.CodeResourceExhausted, "Too many codes were wrong. Try again in ten minutes, or have your password reset.")
 	errBrowserLink  = fail(connect.CodePermissionDenied,
 		`A link that was made in the console cannot change passwords. Ask its maker to set yours, or use a link from "holdfast console".`)
+	errSamePassword = fail(connect.CodeInvalidArgument, "The new password must differ from the one that the pool was created with.")
 	errHashNotLocal = errors.New("a hash is accepted only instead of a password, and only on the local socket")
 )
 

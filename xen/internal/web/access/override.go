@@ -127,7 +127,7 @@ func (r *revival) revokePasswords() (document any, repeated []string) {
 				delete(accounts, accountKey(u.ID))
 				continue
 			}
-			a.Hash = known.Hash
+			a.Hash, a.First = known.Hash, known.First
 			r.adopt(passwordGrant(u, a))
 		}
 		if known.Hash != "" && r.wasRevoked(totpGrant(u, a)) {

@@ -103,7 +103,8 @@ func (m *Manager) SetPassword(ctx context.Context, by Author, r NewPassword) (un
 		return nil, err
 	}
 	if r.Hash == "" {
-		if r.Hash, err = m.hasher.hash(ctx, r.Password); err != nil {
+		_, present := m.State().accountOf(r.User)
+		if r.Hash, err = m.hashNew(ctx, present, r.Password); err != nil {
 			return nil, err
 		}
 	}
@@ -113,7 +114,7 @@ func (m *Manager) SetPassword(ctx context.Context, by Author, r NewPassword) (un
 	var replaced bool
 	err = m.changeAccount(ctx, p, func(a *account) error {
 		replaced = a.Hash != "" && a.Hash != r.Hash
-		a.Hash = r.Hash
+		a.Hash, a.First = r.Hash, m.isSetupPassword(r.Hash)
 		return nil
 	})
 	if err != nil {

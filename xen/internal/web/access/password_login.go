@@ -15,6 +15,7 @@ import (
 // PasswordLogIn is an attempt to log in. Its limits are consulted only after the right password, so a stranger cannot use them up.
 type PasswordLogIn struct {
 	User, Password, Code string
+	NewPassword          string // replaces a first password
 	From                 string // the caller's address
 
 	// WrongCodes returns the budget of wrong codes for a user's ID, which changes with the password.
@@ -23,8 +24,8 @@ type PasswordLogIn struct {
 	Allow func(api.Giver) error
 }
 
-// LogInWithPassword returns a session's cookie, or ErrCodeRequired if only the code is missing. An unknown user, one without a password
-// and a wrong password get the same error after the same work.
+// LogInWithPassword returns a session's cookie, or ErrCodeRequired or ErrNewPasswordRequired if only that is missing. An unknown user,
+// one without a password and a wrong password get the same error after the same work.
 func (m *Manager) LogInWithPassword(ctx context.Context, r PasswordLogIn) (cookie string, c *Caller, err error) {
 	u, a, err := m.checkPassword(ctx, r.User, r.Password)
 	if err != nil {
@@ -35,6 +36,10 @@ func (m *Manager) LogInWithPassword(ctx context.Context, r PasswordLogIn) (cooki
 		if step, err = m.checkCode(r, u, a); err != nil {
 			return "", nil, err
 		}
+	}
+	replacement, err := m.hashReplacement(ctx, a, r.NewPassword)
+	if err != nil {
+		return "", nil, err
 	}
 	if err := r.Allow(api.Giver{Name: u.Name, Role: u.role()}); err != nil {
 		return "", nil, err
@@ -53,6 +58,13 @@ func (m *Manager) LogInWithPassword(ctx context.Context, r PasswordLogIn) (cooki
 		if err := m.spendCode(ctx, t, a, step); err != nil {
 			return "", nil, err
 		}
+	}
+	if replacement != "" {
+		if err := m.replaceFirstPassword(ctx, t, a, replacement); err != nil {
+			return "", nil, err
+		}
+	} else if a.First { // without quorum it cannot be replaced, and the session stays a viewer's when quorum returns
+		t.Role = api.Viewer
 	}
 	switch err := m.ledger.admit(t, now, nil); {
 	case errors.Is(err, errLink):

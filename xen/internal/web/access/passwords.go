@@ -22,8 +22,10 @@ type passwords struct {
 // account is what a user logs in with. The zero value has no password.
 type account struct {
 	Hash string `json:"hash"`
-	TOTP string `json:"totp,omitempty"` // the secret, in base32
-	Step int64  `json:"step,omitempty"` // the time step of the last code that was accepted
+	// First says that the password is the set-up password of a machine, and has to be replaced at the next log-in.
+	First bool   `json:"first,omitempty"`
+	TOTP  string `json:"totp,omitempty"` // the secret, in base32
+	Step  int64  `json:"step,omitempty"` // the time step of the last code that was accepted
 	// Session was opened with that code. The log reports a write as done if an identical one came first, so without this field two
 	// members could both spend one code.
 	Session string `json:"session,omitempty"`

@@ -35,7 +35,8 @@ func (s passwordService) LogIn(ctx context.Context, r *connect.Request[v1.Passwo
 	response := connect.NewResponse(&v1.PasswordLogInResponse{})
 	err := attemptPassword(ctx, func(c *call) error {
 		cookie, caller, err := s.cfg.Access.LogInWithPassword(ctx, access.PasswordLogIn{
-			User: r.Msg.User, Password: r.Msg.Password, Code: r.Msg.Code, From: c.address, WrongCodes: s.limits.wrongCodes.of, Allow: s.allowLogIn,
+			User: r.Msg.User, Password: r.Msg.Password, Code: r.Msg.Code, NewPassword: r.Msg.NewPassword,
+			From: c.address, WrongCodes: s.limits.wrongCodes.of, Allow: s.allowLogIn,
 		})
 		if err != nil {
 			return err
@@ -47,6 +48,8 @@ func (s passwordService) LogIn(ctx context.Context, r *connect.Request[v1.Passwo
 	switch {
 	case errors.Is(err, access.ErrCodeRequired):
 		response.Msg.CodeRequired = true
+	case errors.Is(err, access.ErrNewPasswordRequired):
+		response.Msg.NewPasswordRequired = true
 	case err != nil:
 		return answer[v1.PasswordLogInResponse](nil, err)
 	}

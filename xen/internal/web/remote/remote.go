@@ -111,9 +111,9 @@ func (s *Server) reconcile(ctx context.Context, state *access.State) (again bool
 	o := &offer{}
 	loopback := s.loopback.Load()
 	wanted := loopback != nil || state.Enabled && s.cfg.Machine.Listen != member.ListenOff
-	unmaintained := s.cfg.Access.MaintainAuthority(commit, wanted)
+	unmaintained := errors.Join(s.cfg.Access.MarkFirstPassword(commit), s.cfg.Access.MaintainAuthority(commit, wanted))
 	if unmaintained != nil {
-		s.cfg.Log.Debug("cannot update the pool's certificate authority", "error", unmaintained)
+		s.cfg.Log.Debug("cannot update the pool's passwords or certificate authority", "error", unmaintained)
 	}
 	state = s.cfg.Access.State()
 	wanted = wanted && (loopback != nil || state.Enabled)

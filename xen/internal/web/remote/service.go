@@ -305,6 +305,7 @@ func (s service) ListUsers(context.Context, *connect.Request[v1.ListUsersRequest
 	for _, u := range state.Users() {
 		user := &v1.User{Name: u.Name, Role: u.Role, AddedBy: u.AddedBy, Added: timestamp(u.Added), Credentials: uint32(len(u.Credentials))}
 		user.HasPassword, user.HasTotp = state.Factors(u.Name)
+		user.NewPasswordRequired = state.HasFirstPassword(u.Name)
 		if s.cfg.Access.IsInvited(u) {
 			user.InvitedUntil = timestamp(u.InvitedUntil)
 		}

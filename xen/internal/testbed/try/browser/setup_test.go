@@ -67,6 +67,11 @@ func TestSetupFormsAPool(t *testing.T) {
 	console.Do(chromedp.Navigate(evaluate[string](console, `document.querySelector("[data-action=open-console]").href`)))
 	console.Click("input[name=user]")
 	console.Press("admin\t" + first.Password + "\r")
+	console.See("input[name=newPassword]:focus")
+	console.checkPage("first-password", "#new-password-required")
+	console.Press("password of the console\tpassword of the consul\r")
+	console.SeeText("#login-problem", "The two new passwords differ.")
+	console.retype("repeated", "password of the console\r")
 	console.See(setupStep("members") + "[data-done=false]")
 	console.ExpectNetworkErrors("net::ERR_", "status of 5") // the daemon restarts for its links
 

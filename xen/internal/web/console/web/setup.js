@@ -103,7 +103,7 @@ function fingerprint(text) {
 /** @returns {Step} */
 function passwordStep() {
   /** @type {Field} */
-  const field = { name: "password", label: "Password", type: "password", hint: "The one that you gave the installer." };
+  const field = { name: "password", label: "Password", type: "password", hint: "Root's, or the one that you gave prepare-host." };
   const content = () =>
     form({ action: "unlock", label: "Continue", waiting: "Checking…" }, [{ ...field, attributes: required }], async (values) => {
       password = values.password;
@@ -218,7 +218,7 @@ function doneStep(handOver) {
     handOver.warning && notice("warn", h("p", { id: "warning" }, handOver.warning)),
     h("p", null, "It now has a certificate from the pool, so the browser warns once more. The new fingerprint is:"),
     fingerprint(handOver.fingerprint),
-    h("p", null, "In a new pool, log in as admin, with the password of the host that created it."),
+    h("p", null, "In a new pool, log in as admin, with the password of the host that created it, and choose a new one."),
     h("a", { href: target, "data-action": "open-console" }, "Open the console"),
   ];
   return { name: "done", title: `${machine.name} is a member of ${handOver.pool}`, content };

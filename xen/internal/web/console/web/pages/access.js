@@ -78,6 +78,7 @@ function users(passwords) {
  */
 function row(user, { setPassword, removePassword, removeTOTP }) {
   const { name, role, added, addedBy, credentials, invitedUntil, temporary, hasPassword, hasTotp } = user;
+  const password = passwordState(hasPassword, hasTotp) + (user.newPasswordRequired ? ", but still the set-up password" : "");
   const passwordButtons = [
     !temporary && actionButton(setPassword(user), hasPassword ? "Reset" : "Set password", quiet),
     hasTotp && actionButton(removeTOTP(name), "Remove TOTP", quiet),
@@ -91,7 +92,7 @@ function row(user, { setPassword, removePassword, removeTOTP }) {
       temporary ? `${role}, for one session` : role,
       added ? `${date(added)} by ${addedBy}` : none(),
       credentials > 0 ? count(credentials, "machine") : invitedUntil ? `Invited until ${moment(invitedUntil)}` : none(),
-      h("div", null, passwordState(hasPassword, hasTotp), h("div.cell-actions", null, passwordButtons)),
+      h("div", null, password, h("div.cell-actions", null, passwordButtons)),
       [actionButton(createLink(user), "New link", quiet), actionButton(removeUser(name), "Remove", quiet)],
     ],
   };

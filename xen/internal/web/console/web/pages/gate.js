@@ -32,20 +32,46 @@ const codeField = {
   attributes: { inputmode: "numeric", autocomplete: "one-time-code", mounted: (input) => input.focus() },
 };
 
+/** @type {import("../actions/fields.js").Field[]} */
+const newPasswordFields = [
+  {
+    name: "newPassword",
+    label: "New password",
+    type: "password",
+    hint: "At least 10 characters",
+    attributes: { required, minlength: 10, mounted: (input) => input.focus() },
+  },
+  { name: "repeated", label: "Repeat the new password", type: "password", attributes: { required } },
+];
+
+const whyNewPassword = "This is the password that the first host was set up with. The console needs one of its own, so choose a new one.";
+
 let busy = false;
 let codeRequired = false;
+let newPasswordRequired = false;
+
+/** @param {Event & {target: HTMLInputElement}} event */
+function startOverForAnotherUser(event) {
+  if (event.target.name !== "user" || !newPasswordRequired) return;
+  newPasswordRequired = false;
+  redraw();
+}
 
 /** @param {SubmitEvent & {target: HTMLFormElement}} event */
 async function logIn(event) {
   event.preventDefault();
   const form = new FormData(event.target);
-  const [user, password, code] = ["user", "password", "code"].map((name) => String(form.get(name) ?? ""));
+  const typed = (/** @type {string} */ name) => String(form.get(name) ?? "");
+  const request = { user: typed("user").trim(), password: typed("password"), code: typed("code"), newPassword: typed("newPassword") };
   busy = true;
   access.problem = "";
   redraw();
   try {
-    ({ codeRequired } = await call("Passwords/LogIn", { user: user.trim(), password, code }));
-    if (!codeRequired) await startSession();
+    if (request.newPassword !== typed("repeated")) throw new Error("The two new passwords differ.");
+    const answer = await call("Passwords/LogIn", request);
+    newPasswordRequired = answer.newPasswordRequired;
+    codeRequired = answer.codeRequired || (codeRequired && newPasswordRequired);
+    if (!codeRequired && !newPasswordRequired) await startSession();
   } catch (error) {
     access.problem = messageOf(error);
   }
@@ -59,9 +85,11 @@ export function loginPage() {
     access.problem && notice("idle", h("p", { id: "login-problem", role: "alert" }, access.problem)),
     h(
       "form.fields",
-      { onsubmit: logIn },
+      { onsubmit: logIn, oninput: startOverForAnotherUser },
       formFields(codeRequired ? [...passwordFields, codeField] : passwordFields),
-      h("button.primary", { "data-action": "log-in", disabled: busy }, "Log in"),
+      newPasswordRequired && notice("warn", h("p", { id: "new-password-required", role: "status" }, whyNewPassword)),
+      newPasswordRequired && formFields(newPasswordFields),
+      h("button.primary", { "data-action": "log-in", disabled: busy }, newPasswordRequired ? "Set password and log in" : "Log in"),
     ),
     h("p", null, "If you have no password, run this on a member of the pool, and open the link that it prints:"),
     copyable("holdfast console"),
