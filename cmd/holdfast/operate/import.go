@@ -29,6 +29,7 @@ type importFlags struct {
 	vlans                       []uint
 	macs, settings              []string
 	bridges                     bridgeList
+	force                       bool
 }
 
 func importCommand(t Terminal) *cobra.Command {
@@ -43,6 +44,7 @@ FILE is an XVA or OVA, which may be compressed with gzip or zstd, or - to read o
 .ovf or .vmx file with its disks beside it, or a qcow2, VHD, VHDX, VMDK or raw image for each disk. Images and .vmx
 files need qemu-img.
 
+An export whose data may be outdated or inconsistent, such as a disk that has a snapshot, is refused without --force.
 --dry-run shows the configuration that the VM would get. An import that fails or is interrupted leaves nothing behind.`,
 		Example: "  holdfast import mail.xva --dry-run\n  holdfast import mail.ova --level ft --bridge xenbr1\n" +
 			"  holdfast import system.vhdx data.vhdx --name erp --memory 8G --vcpus 4",
@@ -59,7 +61,7 @@ files need qemu-img.
 	flags.StringVar(&f.name, "name", "", "the VM's name (default: as exported)")
 	flags.StringVar(&f.level, "level", "ha", "restart, ha, ft or none")
 	flags.StringVar(&f.second, "second", "", "the host for its second copy (default: the pool chooses)")
-	flags.StringSliceVar((*[]string)(&f.bridges), "bridge", nil, "the bridge for all NICs, or a list with one for each (default: the host's default bridge)")
+	flags.StringSliceVar((*[]string)(&f.bridges), "bridge", nil, "the bridge for all NICs, or a list with one for each (default: the host's default bridge, for a NIC that was on its host's default network)")
 	flags.StringSliceVar(&f.macs, "mac", nil, "a list with a MAC address for each NIC, or \"new\"; the VM then also gets a new UUID")
 	flags.StringVar(&f.memory, "memory", "", "its memory, such as 4G (default: as exported, or 1G)")
 	flags.Uint16Var(&f.vcpus, "vcpus", 0, "its processors (default: as exported, or 1)")
@@ -70,6 +72,7 @@ files need qemu-img.
 	flags.UintSliceVar(&f.vlans, "vlan", nil, "a list with the VLAN of each NIC, or 0 for none")
 	flags.Lookup("vlan").DefValue = "" // or the help would show an empty list
 	flags.StringVar(&f.format, "format", "", "the format of the images: "+strings.Join(vmsource.ImageFormats, ", ")+" (default: detected)")
+	flags.BoolVar(&f.force, "force", false, "accept an export whose data may be outdated or inconsistent")
 	flags.StringArrayVar(&f.settings, "set", nil, "another setting of xl.cfg(5), as KEY=VALUE; may be repeated")
 	return cmd
 }
@@ -87,6 +90,9 @@ func (o *ordering) importVM(ctx context.Context, paths []string, f *importFlags)
 		return o.exitUnchanged(exitInterrupted, "interrupted; nothing was changed")
 	default:
 		return o.finish(refusedInput(err))
+	}
+	if len(source.Problems) > 0 && !f.force {
+		return o.finish(refusedInput(errors.New(strings.Join(source.Problems, " ") + " To import it as it is, add --force")))
 	}
 	if err := f.apply(&source.VM); err != nil {
 		return err
@@ -235,9 +241,14 @@ func (f *importFlags) applyBridges(nics []vmsource.NIC) error {
 	for _, nic := range nics {
 		networks = append(networks, nic.Network)
 	}
-	switch {
-	case len(f.bridges)+len(f.vlans) == 0 && len(slices.Compact(slices.Clone(networks))) > 1: // the default bridge would join what was kept apart
-		return fmt.Errorf("the VM's NICs were on different networks, %.40q; name a bridge or a VLAN for each, as in --bridge xenbr0,xenbr1", networks)
+	setsNICs := slices.ContainsFunc(f.settings, func(text string) bool { return xlSetting.FindStringSubmatch(text)[1] == "vif" })
+	switch chosen := len(f.bridges)+len(f.vlans) > 0 || setsNICs; {
+	case !chosen && slices.ContainsFunc(nics, vmsource.NIC.NeedsNetwork):
+		return fmt.Errorf("the VM's NICs were on %.40q, and the default bridge may be another network; "+
+			"name a bridge or a VLAN for each with --bridge or --vlan", networks)
+	case !setsNICs && len(f.bridges) <= 1 && joinsNetworks(nics):
+		return fmt.Errorf("the VM's NICs were on different networks, %.40q, which would become one; "+
+			"name a bridge or a VLAN for each, as in --bridge xenbr0,xenbr1", networks)
 	case len(f.bridges) == 0:
 		return nil
 	}
@@ -245,6 +256,13 @@ func (f *importFlags) applyBridges(nics []vmsource.NIC) error {
 		nics[i].Bridge = f.bridges.of(i)
 	}
 	return f.bridges.fits(len(nics))
+}
+
+// joinsNetworks reports whether one bridge for all NICs would join networks that were apart.
+func joinsNetworks(nics []vmsource.NIC) bool {
+	return slices.ContainsFunc(nics, func(a vmsource.NIC) bool {
+		return slices.ContainsFunc(nics, func(b vmsource.NIC) bool { return a.Network != b.Network && a.VLAN == b.VLAN })
+	})
 }
 
 func (f *importFlags) applyVLANs(nics []vmsource.NIC) error {

@@ -15,6 +15,7 @@ import (
 	"connectrpc.com/connect"
 	"github.com/stretchr/testify/require"
 
+	"holdfast/cmd/holdfast/internal/vmsource"
 	"holdfast/cmd/holdfast/internal/vmsource/exporttest"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
@@ -45,6 +46,36 @@ func requireFile(t *testing.T, path string, want []byte) {
 	got, err := os.ReadFile(path)
 	require.NoError(t, err)
 	require.True(t, bytes.Equal(want, got), "%s differs", path)
+}
+
+func TestImportOfAnOutdatedDiskNeedsForce(t *testing.T) {
+	folder, p := t.TempDir(), daemontest.Start(t)
+	exporttest.Run(t, folder, "qemu-img", "create", "-f", "vmdk", "-o", "subformat=monolithicFlat", "erp.vmdk", "1M")
+	exporttest.Run(t, folder, "qemu-img", "create", "-f", "vmdk", "-b", "erp.vmdk", "-F", "vmdk", "erp-000001.vmdk")
+	args := []string{"import", folder + "/erp-flat.vmdk", "--name", "erp", "--memory", "64M", "--level", "none", "--when-ready"}
+	require.Contains(t, isRefused(t, p.A, args...), "add --force")
+	require.Empty(t, importedFiles(t, p.A))
+	require.Contains(t, succeeds(t, p.A, append(args, "--force", "--dry-run")...), "Would import erp")
+}
+
+func TestImportPutsNoOtherNetworkOnTheDefaultBridge(t *testing.T) {
+	apply := func(network string, flags importFlags) error {
+		return flags.apply(&vmsource.VM{Name: "db", MemoryMiB: 1, NICs: []vmsource.NIC{{Network: network}}})
+	}
+	require.ErrorContains(t, apply("DMZ", importFlags{}), "name a bridge or a VLAN")
+	require.NoError(t, apply("DMZ", importFlags{vlans: []uint{30}}))
+	require.NoError(t, apply("DMZ", importFlags{bridges: bridgeList{"xenbr0"}}))
+	require.NoError(t, apply("VM Network", importFlags{}))
+}
+
+func TestImportJoinsNetworksOnlyOnRequest(t *testing.T) {
+	apply := func(flags importFlags) error {
+		return flags.apply(&vmsource.VM{Name: "db", MemoryMiB: 1, NICs: []vmsource.NIC{{Network: "VM Network"}, {Network: "DMZ"}}})
+	}
+	require.ErrorContains(t, apply(importFlags{bridges: bridgeList{"br0"}}), "would become one")
+	require.ErrorContains(t, apply(importFlags{vlans: []uint{0, 0}}), "would become one")
+	require.NoError(t, apply(importFlags{bridges: bridgeList{"br0"}, vlans: []uint{0, 30}}))
+	require.NoError(t, apply(importFlags{bridges: bridgeList{"br0", "br0"}}))
 }
 
 func TestImport(t *testing.T) { daemontest.Virtual(t, testImport) }

@@ -169,14 +169,16 @@ func previewOf(vm *vmsource.VM) *v1.ExportPreview {
 	preview := &v1.ExportPreview{
 		Name: vm.Name, Uuid: vm.UUID, Os: vm.OS, Firmware: "bios", ClockOffset: vm.ClockOffset,
 		MemoryMib: uint32(min(vm.MemoryMiB, math.MaxUint32)), Vcpus: uint32(min(vm.VCPUs, math.MaxUint32)),
-		Warnings: validTexts(slices.Concat(vm.Warnings, vm.BootWarnings(vm.Config(nil)))),
+		Warnings: validTexts(slices.Concat(vm.Warnings, vm.BootWarnings(vm.Config(nil)))), Problems: validTexts(vm.Problems),
 	}
 	if vm.UEFI {
 		preview.Firmware = "uefi"
 	}
 	for _, nic := range vm.NICs {
 		network := strings.ToValidUTF8(fmt.Sprintf("%.80s", nic.Network), "?")
-		preview.Nics = append(preview.Nics, &v1.ExportPreview_NIC{Mac: nic.MAC, Network: network, Unplugged: nic.Unplugged})
+		preview.Nics = append(preview.Nics, &v1.ExportPreview_NIC{
+			Mac: nic.MAC, Network: network, Unplugged: nic.Unplugged, NeedsNetwork: nic.NeedsNetwork(),
+		})
 	}
 	for _, disk := range vm.Disks {
 		preview.Disks = append(preview.Disks, &v1.ImportDisk{Name: disk.Name, Bytes: uint64(disk.Bytes)})

@@ -43,6 +43,9 @@ const (
 	seSparseMagic   = "\xbe\xba\xfe\xca"
 )
 
+// differencingVHD is the disk type in the footer of a VHD that has a parent.
+const differencingVHD = 4
+
 // detectImage returns the image in a file, or nil if the file is something else. An empty format is found out.
 func detectImage(f *os.File, format string) (*image, error) {
 	info, err := f.Stat()
@@ -53,6 +56,8 @@ func detectImage(f *os.File, format string) (*image, error) {
 		return nil, errors.New("it is a directory. Name the archive, the .ovf or .vmx file, or the disk images")
 	case info.Mode().Type()&^fs.ModeDevice != 0 && format == "": // a pipe
 		return nil, nil
+	case info.Mode()&fs.ModeDevice != 0 && format == "":
+		return nil, errors.New("it is a device, to which its guest may have written the header of any format. Name the format, such as --format raw")
 	}
 	im := &image{file: f, format: format}
 	if im.fileBytes, err = f.Seek(0, io.SeekEnd); err == nil {
@@ -95,6 +100,8 @@ func guessFormat(name string, head, tail []byte) string {
 	switch {
 	case strings.HasSuffix(name, ".raw"), strings.HasSuffix(name, "-flat.vmdk"):
 		return "raw"
+	case strings.HasSuffix(name, ".vhd") && bytes.HasPrefix(tail, []byte(vhdMagic)): // a fixed one begins with the guest's data
+		return "vhd"
 	case begins(qcow2Magic):
 		return "qcow2"
 	case begins(vhdxMagic):
@@ -109,10 +116,26 @@ func guessFormat(name string, head, tail []byte) string {
 	return ""
 }
 
+// extensions are those with which a name confirms what its file seems to be.
+var extensions = map[string][]string{
+	"qcow2": {".qcow2", ".qcow"}, "vhd": {".vhd", ".avhd"}, "vhdx": {".vhdx", ".avhdx"}, "vmdk": {".vmdk"},
+	archiveFormat: {".xva", ".ova", ".tar", ".tgz", ".gz", ".zst"},
+}
+
+const archiveFormat = "an archive"
+
+// checkGuess notes a problem if only its contents show the format of a file. It could as well be a raw disk whose guest has written them.
+func (vm *VM) checkGuess(path, format string) {
+	if format != "raw" && !slices.Contains(extensions[format], strings.ToLower(filepath.Ext(path))) {
+		vm.problem("%s seems to be %s, but its name does not say so, and a guest can write the same to a raw disk. "+
+			"Rename it to end in %s or .raw.", path, format, extensions[format][0])
+	}
+}
+
 // checkSelfContained refuses an image that refers to other files. It comes before qemu-img sees the image, because merely to inspect
 // one, that opens the data files and extents that it names. And it would read a differencing VHD as if it had no parent.
 func (im *image) checkSelfContained(head, tail []byte) error {
-	const differencingVHD, externalDataFile = 4, 1 << 2
+	const externalDataFile = 1 << 2
 	be := binary.BigEndian
 	switch im.format {
 	case "qcow2":
@@ -154,27 +177,6 @@ func (im *image) explainVMDKPart() error {
 	return errExternalData
 }
 
-// snapshotBeside returns the name of a snapshot that VMware has made of the disk in a file, such as db-000001.vmdk for db-flat.vmdk, or "".
-func snapshotBeside(path string) string {
-	disk, isVMDK := strings.CutSuffix(filepath.Base(path), ".vmdk")
-	if !isVMDK {
-		return ""
-	}
-	names, _ := fs.Glob(os.DirFS(filepath.Dir(path)), "*-[0-9][0-9][0-9][0-9][0-9][0-9].vmdk") // the pattern is valid
-	for _, name := range names {
-		if name[:len(name)-len("-000001.vmdk")] == strings.TrimSuffix(disk, "-flat") {
-			return name
-		}
-	}
-	return ""
-}
-
-func (vm *VM) warnOfSnapshot(path string) {
-	if snapshot := snapshotBeside(path); snapshot != "" {
-		vm.warn("%s has the snapshot %.80q, and lacks all that was written since. Remove the VM's snapshots first.", path, snapshot)
-	}
-}
-
 // openImages describes a VM with an image for each disk.
 func (s *Source) openImages(ctx context.Context, images []*image) error {
 	if len(images) == 0 || len(images) > maxDisks {
@@ -191,7 +193,7 @@ func (s *Source) openImages(ctx context.Context, images []*image) error {
 		if err := im.inspect(ctx); err != nil {
 			return fmt.Errorf("%s: %w", im.file.Name(), err)
 		}
-		s.warnOfSnapshot(im.file.Name())
+		s.checkBeside(im)
 		disks = append(disks, []*image{im})
 	}
 	start, err := images[0].readStart(ctx, gptBytes)

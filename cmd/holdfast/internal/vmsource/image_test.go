@@ -94,12 +94,73 @@ func TestSnapshotOfESXiIsNotTakenForItsBase(t *testing.T) {
 	_, err := load(t, nil, "", write(t, folder, "db.vmdk", []byte("# Disk DescriptorFile\nparentCID=ffffffff\ncreateType=\"vmfs\"\n")))
 	require.ErrorContains(t, err, `since its snapshot "db-000001.vmdk"`)
 	require.NotContains(t, err.Error(), "-flat.vmdk")
-	for name, warnings := range map[string]int{"db-flat.vmdk": 1, "web-flat.vmdk": 0} {
+	for name, problems := range map[string]int{"db-flat.vmdk": 1, "web-flat.vmdk": 0} {
 		qemuImg(t, folder, "create -f raw "+name+" 1M")
 		got, err := load(t, nil, "", filepath.Join(folder, name))
 		require.NoError(t, err)
-		require.Len(t, got.Warnings, warnings, name)
+		require.Len(t, got.Problems, problems, name)
 	}
+}
+
+func TestFilesBesideAnImageRevealProblems(t *testing.T) {
+	const checkpoint = "_3F2504E0-4F89-11D3-9A0C-0305E82C3301.avhdx"
+	for _, c := range []struct{ image, format, beside, want string }{
+		{"db.vhdx", "vhdx", "DB" + checkpoint, "has the snapshot"},
+		{"db.vhdx", "vhdx", "db-AutoRecovery.avhdx", "has the snapshot"},
+		{"db.vhdx", "vhdx", "db_logs" + checkpoint, ""},
+		{"db.vmdk", "vmdk", "db.vmdk.lck", "locked"},
+		{"db-flat.vmdk", "raw", "server.vmx.lck", "locked"},
+		{"db.vmdk", "vmdk", "web.vmdk.lck", ""},
+	} {
+		folder := t.TempDir()
+		qemuImg(t, folder, "create -f "+c.format+" "+c.image+" 1M")
+		write(t, folder, c.beside, nil)
+		requireProblem(t, c.want, "", filepath.Join(folder, c.image))
+	}
+}
+
+func TestParentOfAnotherImageIsOutdated(t *testing.T) {
+	folder := t.TempDir()
+	for _, name := range []string{"base", "other"} {
+		qemuImg(t, folder, "create -f qcow2 "+name+".qcow2 1M")
+		qemuImg(t, folder, "create -f vpc "+name+".vhd 1M")
+	}
+	qemuImg(t, folder, "create -f qcow2 -b base.qcow2 -F qcow2 overlay")
+	requireProblem(t, `the snapshot "overlay"`, "", filepath.Join(folder, "base.qcow2"))
+	requireProblem(t, "", "", filepath.Join(folder, "other.qcow2"))
+
+	child := editVHD(read(t, folder, "base.vhd"), func(footer []byte) { footer[63] = differencingVHD })
+	copy(child[sector+40:], child[68:84]) // the ID of its parent
+	write(t, folder, "child.vhd", child)
+	requireProblem(t, `the snapshot "child.vhd"`, "", filepath.Join(folder, "base.vhd"))
+	requireProblem(t, "", "", filepath.Join(folder, "other.vhd"))
+}
+
+func TestHeaderThatAGuestMayHaveWrittenIsNotBelieved(t *testing.T) {
+	folder := t.TempDir()
+	qemuImg(t, folder, "create -f qcow2 disk.img 4M")
+	path := filepath.Join(folder, "disk.img")
+	require.NoError(t, os.Truncate(path, 1<<20))
+	requireProblem(t, "seems to be qcow2", "", path)
+	requireProblem(t, "", "qcow2", path)
+	requireProblem(t, "seems to be an archive", "", write(t, folder, "volume", exporttest.Tar(t, exporttest.XVA(make([]byte, 512))...)))
+
+	qemuImg(t, folder, "convert -f raw -O vpc -o force_size,subformat=fixed disk.img fixed.vhd")
+	got, err := load(t, nil, "", filepath.Join(folder, "fixed.vhd"))
+	requireDisks(t, got, err, read(t, path))
+}
+
+// requireProblem demands one problem that contains a text, or none if that is empty.
+func requireProblem(t *testing.T, want, format, path string) {
+	t.Helper()
+	got, err := load(t, nil, format, path)
+	require.NoError(t, err)
+	if want == "" {
+		require.Empty(t, got.Problems)
+		return
+	}
+	require.Len(t, got.Problems, 1, path)
+	require.Contains(t, got.Problems[0], want)
 }
 
 // editVHD changes the footer of a VHD, and its copy at the start of a dynamic one.

@@ -65,6 +65,9 @@ func (s *Source) open(ctx context.Context, paths []string, format string, stdin 
 		case err != nil:
 			return fmt.Errorf("%s: %w", path, err)
 		case im != nil:
+			if format == "" {
+				s.checkGuess(path, im.format)
+			}
 			images = append(images, im)
 		case len(paths) > 1:
 			return fmt.Errorf("%s is not a disk image, and only images can be imported together", path)
@@ -76,8 +79,9 @@ func (s *Source) open(ctx context.Context, paths []string, format string, stdin 
 		case strings.EqualFold(filepath.Ext(path), ".ovf"):
 			return s.openStream(ctx, path, func() (diskReader, error) { return s.openFolder(f) })
 		default:
-			if info, err := f.Stat(); err == nil {
+			if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
 				s.total.Store(info.Size())
+				s.checkGuess(path, archiveFormat)
 			}
 			return s.openStream(ctx, path, func() (diskReader, error) { return s.openArchive(f) })
 		}

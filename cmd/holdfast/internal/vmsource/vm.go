@@ -32,6 +32,8 @@ type VM struct {
 
 	// Warnings are sentences about what the import leaves out or cannot check.
 	Warnings []string
+	// Problems are those of the warnings that mean outdated, inconsistent or missing data. They have to be accepted. Open finds them all.
+	Problems []string
 }
 
 // NIC is a network interface.
@@ -42,6 +44,14 @@ type NIC struct {
 	VLAN    uint   // likewise; 0: none
 	// Unplugged says that it was not connected when the VM was powered on.
 	Unplugged bool
+}
+
+// defaultNetworks are what hypervisors call the untagged network of their host's first NIC, in lower case.
+var defaultNetworks = []string{"", "vm network", "bridged", "network 0", "pool-wide network associated with eth0"}
+
+// NeedsNetwork reports whether the NIC's network may have been a VLAN, or apart from its host's own. The default bridge will not do then.
+func (nic NIC) NeedsNetwork() bool {
+	return !slices.Contains(defaultNetworks, strings.ToLower(nic.Network))
 }
 
 // Disk is a disk.
@@ -97,6 +107,16 @@ func (vm *VM) warn(format string, args ...any) {
 		vm.Warnings = append(vm.Warnings, warning)
 	}
 }
+
+// problem is like warn, for a warning that has to be accepted.
+func (vm *VM) problem(format string, args ...any) {
+	vm.warn(format, args...)
+	if problem := fmt.Sprintf(format, args...); !slices.Contains(vm.Problems, problem) {
+		vm.Problems = append(vm.Problems, problem)
+	}
+}
+
+const suspended = "The VM was suspended. Its memory is not imported, so it boots as after a power cut."
 
 // check refuses a description that no disk reader may be used with, and normalizes its addresses.
 func (vm *VM) check() (err error) {

@@ -60,10 +60,10 @@ func (v *vmFolder) openDisk(ctx context.Context, name string) ([]*image, error) 
 	if err != nil {
 		return nil, err
 	}
-	if strings.ContainsAny(name, `/\`) {
-		v.source.warn("The VM had a disk at %.200q. Make sure that %s is a present copy of that.", name, f.Name())
+	if strings.ContainsAny(name, `/\`) && !isSameFile(f, name) {
+		v.source.problem("The VM had a disk at %.200q. Make sure that %s is a present copy of that.", name, f.Name())
 	}
-	v.source.warnOfSnapshot(f.Name())
+	v.source.checkBeside(&image{file: f, format: "vmdk"})
 	whole, err := detectImage(f, "vmdk")
 	if whole != nil && strings.HasPrefix(string(whole.sectorAt(0)), vmdkMagic) {
 		if err != nil {
@@ -82,6 +82,13 @@ func (v *vmFolder) openDisk(ctx context.Context, name string) ([]*image, error) 
 	default:
 		return v.openExtents(ctx, lines)
 	}
+}
+
+// isSameFile reports whether an absolute path leads to an open file.
+func isSameFile(f *os.File, name string) bool {
+	opened, errOpened := f.Stat()
+	named, errNamed := os.Stat(name)
+	return filepath.IsAbs(name) && errOpened == nil && errNamed == nil && os.SameFile(opened, named)
 }
 
 func (v *vmFolder) openExtents(ctx context.Context, lines []string) (parts []*image, err error) {

@@ -78,7 +78,7 @@ func (x vmx) describe(vm *VM) error {
 		vm.ClockOffset = &offset
 	}
 	if x["checkpoint.vmstate"] != "" {
-		vm.warn("The VM was suspended. Its memory is not imported, so it boots as after a power cut.")
+		vm.problem(suspended)
 	}
 	if x.is("pcipassthru0.present", "true") {
 		vm.warn("A passed-through device of the VM is not imported.")
@@ -149,7 +149,7 @@ func (s *Source) openVMX(ctx context.Context, f *os.File) error {
 	}
 	s.Name = cmp.Or(s.Name, guestName(strings.TrimSuffix(filepath.Base(f.Name()), filepath.Ext(f.Name()))))
 	if _, err := os.Lstat(f.Name() + ".lck"); err == nil {
-		s.warn("VMware has locked the VM, so it may still be running. Its disks would then be inconsistent.")
+		s.problem(vmwareLocked)
 	}
 	places := settings.drives()
 	if len(places) == 0 || len(places) > maxDisks {
@@ -162,7 +162,7 @@ func (s *Source) openVMX(ctx context.Context, f *os.File) error {
 			return fmt.Errorf("%s is a device of its host, or has no .vmdk file. Remove it from the VM", place)
 		}
 		if settings.is(place+".sharing", "multi-writer") {
-			s.warn("The disk %s was shared with other VMs. This one gets a copy of its own.", place)
+			s.problem("The disk %s was shared with other VMs. This one gets a copy of its own.", place)
 		}
 		parts, err := folder.openDisk(ctx, settings[place+".filename"])
 		if err != nil {

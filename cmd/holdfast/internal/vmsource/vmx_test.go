@@ -60,8 +60,19 @@ func TestVMX(t *testing.T) {
 	require.Equal(t, []any{"ERP-live", "windows", true, uint64(4096), uint64(2), "564d0102-0304-0506-0708-090a0b0c0d0e"},
 		[]any{got.Name, got.OS, got.UEFI, got.MemoryMiB, got.VCPUs, got.UUID})
 	require.Equal(t, []NIC{{MAC: "00:50:56:8d:1e:c9", Network: "VM Network"}, {MAC: "00:50:56:00:00:02", Unplugged: true}}, got.NICs)
-	require.Regexp(t, "5510090f/erp/flat.vmdk.* is a present copy.*single.vmdk has the snapshot", strings.Join(got.Warnings, " "))
+	require.Regexp(t, "5510090f/erp/flat.vmdk.* is a present copy.*single.vmdk has the snapshot", strings.Join(got.Problems, " "))
 	require.Contains(t, strings.Join(got.BootWarnings(got.Config(nil)), " "), "--os windows-2025")
+}
+
+func TestVMXThatWasNotShutDownHasAProblem(t *testing.T) {
+	folder := t.TempDir()
+	qemuImg(t, folder, "create -f vmdk db.vmdk 1M")
+	config := "config.version = 8\nsata0:0.present = TRUE\nsata0:0.fileName = \"" + folder + "/db.vmdk\"\n"
+	requireProblem(t, "suspended", "", write(t, folder, "db.vmx", []byte(config+`checkpoint.vmState = "db.vmss"`)))
+	path := write(t, folder, "db.vmx", []byte(config))
+	requireProblem(t, "", "", path)
+	require.NoError(t, os.Mkdir(path+".lck", 0o700))
+	requireProblem(t, "locked", "", path)
 }
 
 func TestVMXIsRefusedWithItsCause(t *testing.T) {

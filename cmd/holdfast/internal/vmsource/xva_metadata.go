@@ -119,7 +119,7 @@ func describeXVA(vm *VM, metadata *rpcValue) (vdis []string, err error) {
 	}
 	describeMachine(vm, record, all.find("VM_guest_metrics", record.text("guest_metrics")))
 	if all.find("VDI", record.text("suspend_VDI")) != nil {
-		vm.warn("The VM was suspended. Its memory is not imported, so it boots as after a power cut.")
+		vm.problem(suspended)
 	}
 	vifs, vbds := all.devices("VIF", id, "device"), all.devices("VBD", id, "userdevice")
 	if len(vifs)+len(vbds) > maxXAPIDevices {

@@ -43,7 +43,7 @@ func TestXVA(t *testing.T) {
 			require.Less(t, got.allocated, int64(3<<19), "the holes are kept")
 			require.Equal(t, VM{
 				Name: "Mail-old", UUID: exporttest.UUID, Type: "hvm", MemoryMiB: 64, VCPUs: 2,
-				NICs: []NIC{{MAC: exporttest.MAC, Network: "Office"}}, Disks: []Disk{{"xvda", 5 << 20}, {"xvdb", 1536}},
+				NICs: []NIC{{MAC: exporttest.MAC, Network: "Network 0"}}, Disks: []Disk{{"xvda", 5 << 20}, {"xvdb", 1536}},
 			}, got.VM)
 			_, err = piped(t, archive[:len(archive)/2])
 			require.ErrorContains(t, err, "standard input is truncated")

@@ -44,7 +44,7 @@ func (m *importCommands) inspectExported(ctx context.Context, asked *v1.CreateVM
 			return strings.Join(slices.Insert(warnings, 0, ""), " "), withoutCode(err)
 		},
 	}
-	return m.inspectDerived(ctx, &v1.NewVM{Name: asked.Vm, Level: asked.Level, Second: asked.Second}, from)
+	return m.inspectDerived(ctx, &v1.NewVM{Name: asked.Vm, Level: asked.Level, Second: asked.Second, Connected: true}, from)
 }
 
 // withoutCode returns an error of a service as one of a command.
@@ -81,11 +81,19 @@ func (m *importCommands) composeExported(asked *v1.CreateVM, preview *v1.ExportP
 	case guestconfig.RulesOutFT(t.OS) && asked.Level == model.LevelFT.String():
 		return manifest, fmt.Errorf("the timers of %s rule out level ft. Use level ha", t.OS)
 	}
+	for _, problem := range preview.Problems {
+		if !slices.Contains(asked.Export.AcceptedProblems, problem) {
+			return manifest, fmt.Errorf("the export has a problem that was not accepted: %s", strings.TrimSuffix(problem, "."))
+		}
+	}
 	for _, nic := range asked.Export.Nics {
 		if int(nic) >= len(preview.Nics) {
 			return manifest, fmt.Errorf("the export has no NIC %d", nic)
 		}
 		t.Exported.MACs = append(t.Exported.MACs, preview.Nics[nic].GetMac())
+	}
+	if err := checkNetworks(asked, preview); err != nil {
+		return manifest, err
 	}
 	for _, disk := range preview.Disks {
 		t.Disks = append(t.Disks, guestconfig.Disk{Name: disk.GetName(), Target: "/" + disk.GetName()}) // it is relocated like a clone's
@@ -94,4 +102,31 @@ func (m *importCommands) composeExported(asked *v1.CreateVM, preview *v1.ExportP
 	var err error
 	manifest.Config, err = m.cfg.Toolstack.Compose(t)
 	return manifest, err
+}
+
+// checkNetworks refuses to choose the default bridge for a NIC that may not belong there, or beside a NIC from another network.
+func checkNetworks(asked *v1.CreateVM, preview *v1.ExportPreview) error {
+	vlanOf := func(i int) uint32 {
+		if i < len(asked.Vlans) {
+			return asked.Vlans[i]
+		}
+		return 0
+	}
+	nics := asked.Export.Nics
+	for i, nic := range nics {
+		if asked.Bridges[i] != "" {
+			continue
+		}
+		network := preview.Nics[nic].GetNetwork()
+		if preview.Nics[nic].GetNeedsNetwork() && vlanOf(i) == 0 {
+			return fmt.Errorf("NIC %d was on %q, and the default bridge may be another network. Name a bridge or a VLAN for it", nic, network)
+		}
+		for j, other := range nics {
+			sharesNetwork := cmp.Or(asked.Bridges[j], guestconfig.DefaultBridge) == guestconfig.DefaultBridge && vlanOf(j) == vlanOf(i)
+			if sharesNetwork && preview.Nics[other].GetNetwork() != network {
+				return fmt.Errorf("NIC %d and NIC %d were on different networks, which would become one. Name a bridge for each", nic, other)
+			}
+		}
+	}
+	return nil
 }

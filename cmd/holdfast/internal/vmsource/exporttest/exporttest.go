@@ -74,7 +74,7 @@ func Metadata(sizes []int, fields []string, objects ...string) Member {
 		Object("VM", "Ref:1", append(fields, "name_label", "Mail (old)", "uuid", UUID, "is_a_snapshot", "<boolean>0</boolean>",
 			"memory_static_max", "67108864", "VCPUs_at_startup", "<string>2</string>", "HVM_boot_policy", "BIOS order")...),
 		Object("VIF", "Ref:2", "VM", "Ref:1", "device", "0", "MAC", strings.ToUpper(MAC), "network", "Ref:3"),
-		Object("network", "Ref:3", "name_label", "Office"),
+		Object("network", "Ref:3", "name_label", "Network 0"),
 		Object("VBD", "Ref:4", "VM", "Ref:1", "userdevice", "3", "type", "CD", "VDI", "OpaqueRef:NULL", "empty", "<boolean>1</boolean>"))
 	for i := len(sizes) - 1; i >= 0; i-- { // the order in the file means nothing
 		vdi := fmt.Sprint("Ref:", 10+i)

@@ -118,17 +118,16 @@ async function keep(state, id) {
 /**
  * @param {API.ExportPreview_NIC} nic
  * @param {number} n
- * @param {boolean} apart the NICs were on different networks, which the default bridge would join
  * @returns {import("./fields.js").Field[]}
  */
-function nicFields({ network, unplugged }, n, apart) {
+function nicFields({ network, unplugged, needsNetwork }, n) {
   const was = network ? `It was ${unplugged ? "not connected to" : "on"} ${network}.` : undefined;
   /** @type {[string, string][]} */
   const options = [
     ["keep", "Connect"],
     ["", "Leave out"],
   ];
-  const placeholder = apart ? "Such as xenbr0" : "The host's default";
+  const placeholder = needsNetwork ? "Such as xenbr0" : "The host's default";
   return [
     { name: `nic${n}`, label: `NIC ${n}`, hint: was, options, value: unplugged ? "" : "keep" },
     bridgeField({ name: `bridge${n}`, label: `Bridge of NIC ${n}`, attributes: { placeholder, "data-half": true } }, "The host's default"),
@@ -145,10 +144,6 @@ export function chosenNICs(exported, values) {
   const nics = [...exported.keys()].filter((n) => values[`nic${n}`]);
   const bridges = nics.map((n) => values[`bridge${n}`].trim());
   const vlans = nics.map((n) => Number(values[`vlan${n}`]));
-  const onDefault = nics.filter((_, i) => !bridges[i] && !vlans[i]);
-  if (new Set(onDefault.map((n) => exported[n].network)).size > 1) {
-    throw new Error("The NICs were on different networks. Name a bridge or a VLAN for each.");
-  }
   return { nics, bridges, vlans };
 }
 
@@ -158,7 +153,6 @@ export function chosenNICs(exported, values) {
  * @returns {import("./dialog.js").Action}
  */
 export function importVM(state, preview) {
-  const apart = new Set(preview.nics.map(({ network }) => network)).size > 1;
   /** @type {import("./fields.js").Field[]} */
   const fields = [
     { name: "vm", label: "Name", value: preview.name, attributes: { required: true } },
@@ -174,19 +168,22 @@ export function importVM(state, preview) {
       ],
     },
     controllerField,
-    ...preview.nics.flatMap((nic, n) => nicFields(nic, n, apart)),
+    ...preview.nics.flatMap(nicFields),
     { name: "newIdentity", label: "New UUID and MAC addresses", type: "checkbox", value: "on" },
   ];
+  if (preview.problems.length > 0) {
+    fields.push({ name: "accept", label: "Import it although its data may be wrong", type: "checkbox", hint: preview.problems.join(" ") });
+  }
   return {
     ...{ id: "import", command: "create_vm", title: "Import a VM", verb: "Import", fields },
     async check(values) {
-      const { vm, os, memory, vcpus, level, firmware, controller, newIdentity } = values;
+      const { vm, os, memory, vcpus, level, firmware, controller, newIdentity, accept } = values;
       const { nics, bridges, vlans } = chosenNICs(preview.nics, values);
       const { run, ...outcome } = await dryRun({
         createVm: {
           ...{ vm: vm.trim(), os, level, firmware, controller, bridges, vlans },
           ...{ memoryMib: Math.ceil(Number(memory) * 1024), vcpus: Number(vcpus) },
-          export: { source: state.source, nics, newIdentity: Boolean(newIdentity) },
+          export: { source: state.source, nics, newIdentity: Boolean(newIdentity), acceptedProblems: accept ? preview.problems : [] },
         },
       });
       const submit = (/** @type {NonNullable<typeof run>} */ start) => () => {
