@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	v1 "holdfast/xen/api/holdfast/v1"
@@ -51,18 +50,18 @@ func drillCommand(t Terminal) *cobra.Command {
 
 func (d *drilling) run(ctx context.Context, host string) error {
 	r := &v1.DoRequest{Order: &v1.DoRequest_Drill{Drill: &v1.AboutMember{Member: host}}, DryRun: true, WithinSeconds: 45}
-	preview, err := d.client().Do(ctx, connect.NewRequest(r))
+	preview, err := d.send(ctx, r)
 	if err != nil {
 		return d.failed(ctx, err)
 	}
-	if d.dryRun || preview.Msg.State != v1.DoResponse_POSSIBLE {
-		return d.finish(preview.Msg)
+	if d.dryRun || preview.State != v1.DoResponse_POSSIBLE {
+		return d.finish(preview)
 	}
 	s, err := d.status(ctx) // the dry run has brought the host's boot up to date
 	if err != nil {
 		return err
 	}
-	meaning := preview.Msg.Text
+	meaning := preview.Text
 	if s.By == host {
 		meaning += "\nThis command is connected to " + host + " itself. To see the report, run on any member: holdfast drill"
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	v1 "holdfast/xen/api/holdfast/v1"
@@ -123,22 +122,22 @@ func (o *ordering) confirmAndOrder(ctx context.Context, r *v1.DoRequest, name, c
 		return o.order(ctx, r)
 	}
 	r.DryRun, r.RetryId = true, o.retryID
-	answer, err := o.client().Do(ctx, connect.NewRequest(r))
+	answer, err := o.send(ctx, r)
 	if err != nil {
 		return o.failed(ctx, err)
 	}
-	if answer.Msg.State != v1.DoResponse_POSSIBLE {
-		return o.finish(answer.Msg)
+	if answer.State != v1.DoResponse_POSSIBLE {
+		return o.finish(answer)
 	}
-	if r.Confirm, err = o.confirm(ctx, name, confirm, answer.Msg.Text); err != nil {
+	if r.Confirm, err = o.confirm(ctx, name, confirm, answer.Text); err != nil {
 		return err
 	}
 	if deletion := r.GetDeleteSnapshot(); deletion != nil {
 		// The confirmation covers only what was shown. A daemon that does not know this field has named no snapshots, and gets none.
-		deletion.Confirmed = answer.Msg.Snapshots
+		deletion.Confirmed = answer.Snapshots
 	}
 	if disks := r.GetUseDisks(); disks != nil {
-		disks.Revision = answer.Msg.Revision
+		disks.Revision = answer.Revision // for a daemon that returns no identities
 	}
 	return o.order(ctx, r)
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"holdfast/xen/api"
@@ -57,18 +56,18 @@ func powerDownCommand(t Terminal) *cobra.Command {
 func (p *poweringDown) run(ctx context.Context, r *v1.DoRequest) (err error) {
 	if r.Confirm = p.confirmed; r.Confirm == "" && !p.dryRun {
 		r.DryRun = true
-		preview, err := p.client().Do(ctx, connect.NewRequest(r))
+		preview, err := p.send(ctx, r)
 		if err != nil {
 			return p.failed(ctx, err)
 		}
-		if preview.Msg.State != v1.DoResponse_POSSIBLE {
-			return p.finish(preview.Msg)
+		if preview.State != v1.DoResponse_POSSIBLE {
+			return p.finish(preview)
 		}
 		s, err := p.status(ctx)
 		if err != nil {
 			return err
 		}
-		if r.Confirm, err = p.confirm(ctx, cmp.Or(s.Pool, api.UnnamedPool), "", preview.Msg.Impact+"\n"+preview.Msg.Text); err != nil {
+		if r.Confirm, err = p.confirm(ctx, cmp.Or(s.Pool, api.UnnamedPool), "", preview.Impact+"\n"+preview.Text); err != nil {
 			return err
 		}
 	}
