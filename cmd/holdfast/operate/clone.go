@@ -14,8 +14,8 @@ func cloneCommand(t Terminal) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "clone VM NEW", Short: "Create a VM from another one, or from a snapshot",
 		Long: `Creates the VM NEW from the disks and the configuration of VM, and starts it. It gets a new UUID and new MAC addresses,
-but keeps the IP addresses that are set inside the guest. With --disconnected, it cannot disturb the original.`,
-		Example: "  holdfast clone db db-test --snapshot before-patch --disconnected",
+but keeps the IP addresses that are set inside the guest. Its NICs are therefore disconnected, unless you give --connected.`,
+		Example: "  holdfast clone db db-test --snapshot before-patch",
 		Args:    names(2, "a VM and a name for the new one"),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			clone.Vm, clone.As.Name, clone.Snapshot = args[0], args[1], snapshotName(clone.Snapshot)
@@ -25,6 +25,7 @@ but keeps the IP addresses that are set inside the guest. With --disconnected, i
 			if clone.As.Level, err = api.ParseLevel(clone.As.Level); err != nil {
 				return err
 			}
+			clone.As.Disconnected = !clone.As.Connected // a host of an earlier release has the other default
 			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_CloneVm{CloneVm: clone}})
 		},
 	}
@@ -32,6 +33,8 @@ but keeps the IP addresses that are set inside the guest. With --disconnected, i
 	cmd.Flags().StringVar(&clone.Snapshot, "snapshot", "", "the snapshot to clone (default: the present disks)")
 	cmd.Flags().StringVar(&clone.As.Level, "level", "none", "the protection level of the new VM")
 	cmd.Flags().StringVar(&clone.As.Second, "second", "", "the host for its second copy (default: the pool chooses)")
-	cmd.Flags().BoolVar(&clone.As.Disconnected, "disconnected", false, "connect its NICs to no network")
+	cmd.Flags().BoolVar(&clone.As.Connected, "connected", false, "connect its NICs to the networks of the original")
+	cmd.Flags().Bool("disconnected", false, "connect its NICs to no network (default)")
+	cmd.MarkFlagsMutuallyExclusive("connected", "disconnected")
 	return cmd
 }

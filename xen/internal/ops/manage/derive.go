@@ -42,11 +42,10 @@ type origin struct {
 // derivation is a new VM and its origin.
 type derivation struct {
 	origin
-	vm           *newVM
-	disconnected bool
-	ejected      []string // the ISO images of the original that have been deleted
-	dropped      []string // the settings that stay with the original
-	request      space.Request
+	vm      *newVM
+	ejected []string // the ISO images of the original that have been deleted
+	dropped []string // the settings that stay with the original
+	request space.Request
 }
 
 func (m *importCommands) inspectDerived(ctx context.Context, as *v1.NewVM, from origin) (planner, error) {
@@ -57,15 +56,13 @@ func (m *importCommands) inspectDerived(ctx context.Context, as *v1.NewVM, from 
 	vm := &newVM{Import: &v1.Import{
 		Vm: as.GetName(), Level: cmp.Or(as.GetLevel(), level), Second: as.GetSecond(), Config: from.manifest.Config, NewIdentity: !from.keepIdentity,
 	}}
+	vm.Disconnected = as.GetDisconnected() || vm.NewIdentity && !as.GetConnected() // it has the IP addresses of the original
 	if err := m.locateImport(vm); err != nil {
 		return failing(err), nil
 	}
-	d := &derivation{origin: from, vm: vm, disconnected: as.GetDisconnected()}
+	d := &derivation{origin: from, vm: vm}
 	if vm.NewIdentity {
 		vm.Config, d.dropped = m.cfg.Toolstack.DropExclusive(vm.Config)
-	}
-	if d.disconnected {
-		vm.Config = m.cfg.Toolstack.Disconnect(vm.Config)
 	}
 	if err := m.ejectDeletedDiscs(d); err != nil {
 		return nil, err
@@ -128,8 +125,7 @@ func (m *importCommands) planDerived(r request, d *derivation) (*plan, error) {
 	p.impact = fmt.Sprintf("%s boots, and its disks take up to %s. Other VMs keep running.", p.vm, api.Size(d.vm.size()))
 	switch {
 	case len(d.vm.candidate.spec.NICs) == 0:
-	case d.disconnected:
-		p.warning += " Its NICs are disconnected until you connect them. Its configuration remembers their bridges."
+	case d.vm.Disconnected: // admitStaged has said so
 	case d.keepIdentity:
 		p.warning += " It keeps its MAC and IP addresses, so the original must not be running outside this pool."
 	default:

@@ -132,7 +132,11 @@ func (m *importCommands) importedConfig(vm *newVM) (string, error) {
 		}
 		to.Disks = append(to.Disks, target)
 	}
-	return m.cfg.Toolstack.Relocate(vm.Config, to)
+	config := vm.Config
+	if vm.Disconnected {
+		config = m.cfg.Toolstack.Disconnect(config)
+	}
+	return m.cfg.Toolstack.Relocate(config, to)
 }
 
 // describeDisks completes the candidate's disks from the command. Before the files exist, that is all there is to know about them.
@@ -206,7 +210,13 @@ func (m *importCommands) admitStaged(p *plan, r request, vm *newVM) error {
 	if err := m.checkImport(vm); err != nil {
 		return err
 	}
-	return m.protect.planNewVM(p, r, vm.candidate, vm.hosts, true)
+	if err := m.protect.planNewVM(p, r, vm.candidate, vm.hosts, true); err != nil {
+		return err
+	}
+	if vm.Disconnected && len(vm.candidate.spec.NICs) > 0 {
+		p.warning += " Its NICs are disconnected until you connect them. Its configuration remembers their bridges."
+	}
+	return nil
 }
 
 // submitStaged has a plan make the VM's files durable before its order, and keep them after it.

@@ -191,12 +191,12 @@ func revertWithRecoveryCopy(a *author) {
 // newVMFlags returns the flags for a VM that is made from another one.
 func (a *author) newVMFlags() string {
 	if a.remote != "" { // the pool does not know which host is far away
-		return " --level none" + pick(a, "", " --disconnected")
+		return " --level none" + pick(a, " --connected", "")
 	}
 	if a.chance(0.4) {
-		return pick(a, "", " --disconnected")
+		return pick(a, "", " --connected")
 	}
-	return " --level " + a.level()
+	return " --connected --level " + a.level()
 }
 
 // keepOrDelete ends an episode that has made a VM. Most are deleted, because each VM makes the rest of the plan slower.

@@ -208,7 +208,7 @@ func (s standInSite) revertController(t *testing.T) {
 func (s standInSite) cloneController(t *testing.T) {
 	original := controller.machine(t)
 	s.holdfast(t, "stop dc --timeout 1s --when-ready")
-	s.holdfast(t, "clone dc twin --snapshot earlier --when-ready")
+	s.holdfast(t, "clone dc twin --snapshot earlier --connected --when-ready")
 	command(t, "ip", "neighbour", "flush", "to", controller.address)
 	require.NotEqual(t, original.GenerationID, controller.awaitMachine(t, original.Boot, guestOffset).GenerationID)
 }
