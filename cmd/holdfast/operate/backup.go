@@ -50,7 +50,7 @@ For regular backups, give the VM a schedule: holdfast set VM backup-to=DESTINATI
 	}
 	o.asking.flags(cmd)
 	cmd.Flags().BoolVar(&o.dryRun, "dry-run", false, "check whether the operation is possible, and change nothing")
-	cmd.Flags().BoolVar(&force, "force", false, "replace FILE even if it is a backup of another VM")
+	cmd.Flags().BoolVar(&force, "force", false, "replace FILE even if it is a backup of another VM, which may have had the same name")
 	cmd.Flags().StringVar(&spillLimit, "spill-limit", "",
 		"space for data that the VM overwrites during the backup, such as 10G (default: half of the free space)")
 	cmd.Flags().StringVar(&store.Destination, "to", "", "store the backup in this `DESTINATION`")
@@ -63,7 +63,9 @@ func (o *ordering) backUp(ctx context.Context, r *v1.DoRequest, path string) (er
 	if path == "" {
 		return errors.New("the name of the backup's file is empty")
 	}
-	replaceable := func(path string) error { return checkBackupOf(path, r.GetBackup().Vm, r.Force) }
+	vm := r.GetBackup().Vm
+	config := func() (string, error) { return o.presentConfig(ctx, vm) }
+	replaceable := func(path string) error { return checkBackupOf(path, vm, config, r.Force) }
 	if o.dryRun {
 		if err := checkDestination(path, replaceable); err != nil {
 			return unwritable(err)
@@ -86,7 +88,11 @@ func (o *ordering) backUp(ctx context.Context, r *v1.DoRequest, path string) (er
 			return unwritable(err)
 		}
 		defer file.discard()
-		file.verify = func(from io.Reader) error { return o.verifyBackup(ctx, from) }
+		file.verify = func(from io.Reader) error {
+			manifest, err := o.verifyBackup(ctx, from)
+			config = func() (string, error) { return manifest.Config, nil } // what counts in the end is the VM that was backed up
+			return err
+		}
 		to = file
 	}
 	answer, err := o.download(ctx, r, to)
@@ -106,8 +112,20 @@ func (o *ordering) backUp(ctx context.Context, r *v1.DoRequest, path string) (er
 	return o.finish(answer)
 }
 
+// presentConfig returns the configuration of a VM.
+func (o *ordering) presentConfig(ctx context.Context, vm string) (string, error) {
+	answer, err := o.send(ctx, &v1.DoRequest{Order: &v1.DoRequest_ShowConfig{ShowConfig: &v1.AboutVM{Vm: vm}}})
+	switch {
+	case err != nil:
+		return "", o.failed(ctx, err)
+	case answer.Config == nil:
+		return "", o.finish(answer)
+	}
+	return answer.Config.Current, nil
+}
+
 // verifyBackup reads a backup that has just been written.
-func (o *ordering) verifyBackup(ctx context.Context, from io.Reader) error {
+func (o *ordering) verifyBackup(ctx context.Context, from io.Reader) (api.Manifest, error) {
 	progress := o.meter()
 	defer progress.end()
 	backup, err := api.NewArchiveReader(from)
@@ -115,14 +133,17 @@ func (o *ordering) verifyBackup(ctx context.Context, from io.Reader) error {
 		err = progress.extract("reading it back", backup, func(int, []byte, int64) error { return ctx.Err() })
 	}
 	if err != nil {
-		return fmt.Errorf("it cannot be read back: %w", err)
+		return api.Manifest{}, fmt.Errorf("it cannot be read back: %w", err)
 	}
-	return nil
+	return backup.Manifest, nil
 }
 
 var errBackupInterrupted = &Exit{exitInterrupted, "interrupted; no backup was made"}
 
 func unwritable(err error) error {
+	if exit, is := errors.AsType[*Exit](err); is { // the daemon was asked about the file
+		return exit
+	}
 	return &Exit{exitRefused, "cannot write the backup: " + err.Error()}
 }
 

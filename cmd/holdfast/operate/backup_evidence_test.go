@@ -213,11 +213,14 @@ func TestDamagedFileDoesNotReplaceABackup(t *testing.T) {
 	require.NoError(t, err)
 	path := filepath.Join(t.TempDir(), "db.tar")
 	require.NoError(t, os.WriteFile(path, data, 0o600))
-	file, err := createOutputFile(path, func(path string) error { return checkBackupOf(path, "db", false) })
+	file, err := createOutputFile(path, func(path string) error { return checkBackupOf(path, "db", nil, true) })
 	require.NoError(t, err)
 	defer file.discard()
 	o := ordering{asking: asking{Terminal: Terminal{Err: io.Discard}}}
-	file.verify = func(from io.Reader) error { return o.verifyBackup(t.Context(), from) }
+	file.verify = func(from io.Reader) error {
+		_, err := o.verifyBackup(t.Context(), from)
+		return err
+	}
 	_, err = file.Write(data[:len(data)-512])
 	require.NoError(t, err)
 	require.ErrorContains(t, file.commit(), "cannot be read back")

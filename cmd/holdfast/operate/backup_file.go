@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/xen/api"
+	"holdfast/xen/xlcfg"
 )
 
 // backupFile is the file that a backup or a support bundle is written to. It gets its name only when it is complete and durable. Until then it has none,
@@ -89,20 +90,27 @@ func checkDestination(path string, replaceable func(path string) error) error {
 
 func isStream(info fs.FileInfo) bool { return info.Mode()&(fs.ModeNamedPipe|fs.ModeCharDevice) != 0 }
 
-// checkBackupOf refuses a file that is not a backup of a VM, or with anyVM of some VM.
-func checkBackupOf(path, vm string, anyVM bool) error {
+// checkBackupOf refuses a file that is not a backup of a VM, or with anyVM of some VM. config returns the VM's configuration.
+func checkBackupOf(path, vm string, config func() (string, error), anyVM bool) error {
 	f, err := os.Open(path)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	switch backup, err := api.NewArchiveReader(f); {
+	backup, err := api.NewArchiveReader(f)
+	switch {
 	case err != nil:
 		return errNotReplaced(path, "a backup")
-	case backup.Manifest.VM != vm && !anyVM:
+	case anyVM:
+		return nil
+	case backup.Manifest.VM != vm:
 		return fmt.Errorf("%s is a backup of %.80q, so it is not replaced. Choose another file, or add --force", path, backup.Manifest.VM)
 	}
-	return nil
+	present, err := config()
+	if err == nil && !xlcfg.SameUUID(present, backup.Manifest.Config) {
+		return fmt.Errorf("%s is a backup of another VM named %s, with another UUID, so it is not replaced. Choose another file, or add --force", path, vm)
+	}
+	return err
 }
 
 // writeBehind is how much is handed to the disk at once. Left to the end, gigabytes would hold up the flushes of running guests.

@@ -119,7 +119,7 @@ func TestBackupsOfTwoVMsAreNotMixedUp(t *testing.T) {
 
 func TestFileThatAppearsDuringABackupIsKept(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "db.tar")
-	file, err := createOutputFile(path, func(path string) error { return checkBackupOf(path, "db", false) })
+	file, err := createOutputFile(path, func(path string) error { return checkBackupOf(path, "db", nil, false) })
 	require.NoError(t, err)
 	defer file.discard()
 	require.NoError(t, os.WriteFile(path, []byte("other"), 0o600))
@@ -174,4 +174,22 @@ func TestUnpluggedNICIsConnectedOnlyOnRequest(t *testing.T) {
 		require.Equal(t, want, vm.NICs)
 		require.Contains(t, vm.Warnings[0], "NIC 0 was not connected")
 	}
+}
+
+func TestBackupKeepsThatOfAnotherVMWithTheSameName(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		other, g, path := createdGuest(t, "ha"), createdGuest(t, "ha"), filepath.Join(t.TempDir(), "db.tar")
+		succeeds(t, other.A, "backup", "db", path)
+		earlier, err := os.ReadFile(path)
+		require.NoError(t, err)
+		require.Contains(t, isRefused(t, g.W, "backup", "db", path, "--dry-run"), "another VM named db")
+		require.Contains(t, isRefused(t, g.W, "backup", "db", path), "another VM named db")
+		requireFile(t, path, earlier)
+
+		succeeds(t, g.W, "backup", "db", path, "--force")
+		succeeds(t, g.W, "backup", "db", path)
+		info, err := os.Stat(path)
+		require.NoError(t, err)
+		require.EqualValues(t, 0o600, info.Mode())
+	})
 }
