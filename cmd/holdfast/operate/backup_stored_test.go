@@ -273,19 +273,21 @@ func TestCancelRestoreOfAStoredBackup(t *testing.T) {
 	}
 }
 
-func TestRestoreWarnsOfAnotherVMWithTheSameName(t *testing.T) {
+func TestRestoreRefusesAnotherVMWithTheSameName(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
 		folder, other, g := acceptedFolder(t, t.TempDir()), createdGuest(t, "ha"), createdGuest(t, "ha")
 		succeeds(t, other.A, "backup", "db", filepath.Join(folder, "db.tar"))
 		allowRoot(folder, g.A)
 		awaitDB(g.A, v1.VM_REDUNDANT)
 		succeeds(t, g.A, "destination", "add", "nas", folder, "--when-ready")
-		require.Contains(t, succeeds(t, g.A, "restore", "db", "db.tar", "--from", "nas", "--dry-run"), "DIFFERENT VM named db")
+		stored := []string{"restore", "db", "db.tar", "--from", "nas", "--confirm", "db"}
+		require.Contains(t, agrees(t, g.W, exitRefused, stored...), "DIFFERENT VM named db")
+		require.Contains(t, agrees(t, g.W, 0, append(stored, "--backup-of", "db")...), "DIFFERENT VM named db")
 
 		succeeds(t, g.A, "stop", "db")
-		file := filepath.Join(folder, "db.tar")
-		require.Contains(t, succeeds(t, g.A, "restore", "db", file, "--dry-run"), "DIFFERENT VM named db")
-		require.Contains(t, succeeds(t, g.A, "restore", "db", file, "--confirm", "db"), "DIFFERENT VM named db")
+		file := []string{"restore", "db", filepath.Join(folder, "db.tar"), "--confirm", "db"}
+		require.Contains(t, agrees(t, g.A, exitRefused, file...), "DIFFERENT VM named db")
+		require.Contains(t, agrees(t, g.A, 0, append(file, "--backup-of", "db")...), "DIFFERENT VM named db")
 	})
 }
 

@@ -48,12 +48,38 @@ func TestCloneOfAVMAndOfItsSnapshot(t *testing.T) {
 	})
 }
 
+func TestRestoreUnderANewNameIsDisconnected(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		folder, g := acceptedFolder(t, t.TempDir()), createdGuest(t, "ha")
+		succeeds(t, g.A, "backup", "db", folder+"/db.tar")
+		allowRoot(folder, g.A)
+		awaitDB(g.A, v1.VM_REDUNDANT)
+		succeeds(t, g.A, "destination", "add", "nas", folder, "--when-ready")
+		isDisconnected := func(vm string, args ...string) bool {
+			succeeds(t, g.A, append([]string{"restore", vm, "--confirm", vm, "--level", "none"}, args...)...)
+			disconnected := find(g.A.Status(), vm).Nics[0].Bridge == xlcfg.Disconnected
+			succeeds(t, g.A, "stop", vm)
+			succeeds(t, g.A, "delete", vm, "--confirm", vm)
+			return disconnected
+		}
+		succeeds(t, g.A, "stop", "db")
+		succeeds(t, g.A, "delete", "db", "--confirm", "db")
+		for _, source := range [][]string{{folder + "/db.tar"}, {"db.tar", "--from", "nas"}} {
+			require.True(t, isDisconnected("copy", source...), source)
+			require.False(t, isDisconnected("copy", append(source, "--connected")...), source)
+			require.False(t, isDisconnected("db", source...), source)
+			require.True(t, isDisconnected("db", append(source, "--disconnected")...), source)
+		}
+		require.False(t, isDisconnected("copy", folder+"/db.tar", "--bridge", "xenbr0"))
+	})
+}
+
 func TestNICsOfAClone(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
 		g := createdGuest(t, "ha")
 		nic := func(vm string) *v1.NIC { return find(g.A.Status(), vm).Nics[0] }
-		require.Contains(t, succeeds(t, g.A, "clone", "db", "copy", "--dry-run"), "static IP addresses of db")
-		require.NotContains(t, succeeds(t, g.A, "clone", "db", "copy", "--disconnected"), "second copy")
+		require.Contains(t, succeeds(t, g.A, "clone", "db", "copy", "--connected", "--dry-run"), "static IP addresses of db")
+		require.NotContains(t, succeeds(t, g.A, "clone", "db", "copy"), "second copy")
 		require.NotEqual(t, nic("db").Mac, nic("copy").Mac)
 		require.Equal(t, xlcfg.Disconnected, nic("copy").Bridge)
 		succeeds(t, g.A, "config", "copy", "--set-nic", "0,bridge=xenbr0", "--restart")
@@ -128,7 +154,7 @@ func TestCloneAtARecoverySiteUsesItsBridges(t *testing.T) {
 		s.C.Await(func(s *v1.StatusResponse) bool { return !s.Majority })
 		succeeds(t, s.C, "declare-dead", "a", "--confirm", "a")
 		succeeds(t, s.C, "recovery", "start", "db", "--confirm", "db")
-		succeeds(t, s.C, "clone", "db", "copy", "--when-ready")
+		succeeds(t, s.C, "clone", "db", "copy", "--connected", "--when-ready")
 		require.Equal(t, "br1", find(s.C.Status(), "copy").Nics[0].Bridge)
 	})
 }

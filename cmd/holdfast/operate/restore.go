@@ -29,9 +29,11 @@ type restoring struct {
 	trustConfig   bool
 	backupOf      string // the VM whose backup it has to be; empty: this one, unless it is created
 
-	destination                  string // if it is set, path is the name of a backup there, and these apply:
-	discardPresent, disconnected bool
-	timeout                      time.Duration
+	discardPresent          bool
+	connected, disconnected bool // the NICs of a VM that is created; neither: they are connected only under the name in the backup
+
+	destination string        // if it is set, path is the name of a backup there
+	timeout     time.Duration // applies only then
 
 	backup *api.ArchiveReader
 	whole  io.Reader // the backup from its first byte on, for use instead of backup
@@ -42,13 +44,14 @@ func restoreCommand(t Terminal) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "restore VM FILE|-", Short: "Replace a VM's disks with a backup, or create a VM from one",
 		Long: `Replaces the disks of a VM that is off with a backup, starts the VM, and resyncs its other copy. Nothing is
-overwritten before the whole backup has been verified. Confirm by typing the VM's name, or with --confirm VM.
-If the pool has no such VM, it is created on this host with the configuration in the backup.
-The backup of another VM replaces a VM's disks only with --backup-of. It may be compressed with gzip or zstd.
-With --dry-run, the whole backup is read and verified.
+overwritten before the whole backup has been verified, and the present disks are kept as a snapshot. Confirm by typing
+the VM's name, or with --confirm VM. If the pool has no such VM, it is created on this host with the configuration in
+the backup. Under a new name its NICs are disconnected, unless you give --connected or --bridge.
+The backup of another VM, even one of the same name, replaces a VM's disks only with --backup-of.
+It may be compressed with gzip or zstd. With --dry-run, the whole backup is read and verified.
 
-With --from, FILE is a backup as "holdfast backups" lists it. A VM that exists is shut down, and its present disks are kept
-as a snapshot. A new VM is created as by clone. A dry run does not read the backup's data.`,
+With --from, FILE is a backup as "holdfast backups" lists it. A VM that exists is shut down, and a new VM is created as
+by clone. A dry run does not read the backup's data.`,
 		Example: "  holdfast stop db\n  holdfast restore db /mnt/backup/db.tar\n  ssh vault cat db.tar.zst | holdfast restore db - --confirm db",
 		Args:    names(2, "a VM and a file"),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -56,7 +59,7 @@ as a snapshot. A new VM is created as by clone. A dry run does not read the back
 			if cmd.Flags().Changed("from") {
 				return r.fromDestination(cmd)
 			}
-			if err := rejectFlags(cmd, "without --from", "discard-present", "disconnected", "timeout"); err != nil {
+			if err := rejectFlags(cmd, "without --from", "timeout"); err != nil {
 				return err
 			}
 			return r.run(cmd.Context())
@@ -73,8 +76,10 @@ as a snapshot. A new VM is created as by clone. A dry run does not read the back
 	cmd.Flags().StringVar(&r.backupOf, "backup-of", "", "the `VM` that the backup was made of, if that is another one")
 	cmd.Flags().BoolVar(&r.trustConfig, "trust-config", false, "create the VM even if the backup's configuration names programs or files of the host")
 	cmd.Flags().StringVar(&r.destination, "from", "", "the `DESTINATION` that has the backup")
-	cmd.Flags().BoolVar(&r.discardPresent, "discard-present", false, "with --from: do not keep the present disks as a snapshot; their data is lost")
-	cmd.Flags().BoolVar(&r.disconnected, "disconnected", false, "with --from: connect the NICs of a VM that is created to no network")
+	cmd.Flags().BoolVar(&r.discardPresent, "discard-present", false, "do not keep the present disks as a snapshot; their data is lost")
+	cmd.Flags().BoolVar(&r.disconnected, "disconnected", false, "connect the NICs of a VM that is created to no network (default under a new name)")
+	cmd.Flags().BoolVar(&r.connected, "connected", false, "connect the NICs of a VM that is created to the networks in the backup")
+	cmd.MarkFlagsMutuallyExclusive("connected", "disconnected")
 	cmd.Flags().DurationVar(&r.timeout, "timeout", 0, "with --from: how long the guest may take to shut down, as for stop")
 	return cmd
 }
@@ -167,8 +172,9 @@ func (r *restoring) unreadable(ctx context.Context, err error) error {
 
 // replace restores the disks of a VM that the pool has.
 func (r *restoring) replace(ctx context.Context, vm *v1.VM) error {
-	if r.level != "" || r.second != "" || len(r.bridges) > 0 {
-		return fmt.Errorf("%s exists, and --level, --second and --bridge apply only to a VM that is created under another name", r.name)
+	if r.level != "" || r.second != "" || len(r.bridges) > 0 || r.connected || r.disconnected {
+		return fmt.Errorf("%s exists, and --level, --second, --bridge, --connected and --disconnected apply only to a VM that is "+
+			"created under another name", r.name)
 	}
 	if of := r.backup.Manifest.VM; of != r.name && r.backupOf == "" {
 		return r.exitUnchanged(exitRefused, fmt.Sprintf("this is a backup of %.80q, and not of %s; nothing was changed. "+
@@ -178,16 +184,16 @@ func (r *restoring) replace(ctx context.Context, vm *v1.VM) error {
 	if err != nil {
 		return err
 	}
-	restore := &v1.Restore{Vm: r.name, Manifest: string(manifest)}
-	request := &v1.DoRequest{Expect: vm.Revision, DryRun: true, Order: &v1.DoRequest_Restore{Restore: restore}}
-	possible, err := r.client().Do(ctx, connect.NewRequest(request))
+	restore := &v1.Restore{Vm: r.name, Manifest: string(manifest), DiscardPresent: r.discardPresent}
+	request := &v1.DoRequest{Expect: vm.Revision, Force: r.backupOf != "", DryRun: true, Order: &v1.DoRequest_Restore{Restore: restore}}
+	possible, err := r.send(ctx, request)
 	if err != nil {
 		return r.failed(ctx, err)
 	}
-	if r.dryRun || possible.Msg.State != v1.DoResponse_POSSIBLE {
-		return r.finish(possible.Msg)
+	if r.dryRun || possible.State != v1.DoResponse_POSSIBLE {
+		return r.finish(possible)
 	}
-	if request.Confirm, err = r.confirmName(ctx, possible.Msg.Text); err != nil {
+	if request.Confirm, err = r.confirmName(ctx, possible.Text); err != nil {
 		return err
 	}
 	request.DryRun, restore.Manifest = false, ""

@@ -49,7 +49,8 @@ func TestBackupIsRestored(t *testing.T) {
 		daemontest.RunVirtual(t, test.level+" on "+test.on, func(t *testing.T) {
 			g, backup := backedUpGuest(t, daemontest.Start(t), test.level)
 			host := map[string]*daemontest.Member{"a": g.A, "b": g.B}[test.on]
-			require.Contains(t, succeeds(t, host, "restore", "db", backup, "--dry-run"), "will be LOST")
+			require.Contains(t, succeeds(t, host, "restore", "db", backup, "--dry-run"), "is kept as a snapshot")
+			require.Contains(t, succeeds(t, host, "restore", "db", backup, "--dry-run", "--discard-present"), "will be LOST")
 			_, _, code := holdfast(t, host.Socket, "restore", "db", backup)
 			require.Equal(t, exitUsage, code, "it needs a confirmation")
 			require.Equal(t, afterBackup, g.holds(g.image))
@@ -58,6 +59,11 @@ func TestBackupIsRestored(t *testing.T) {
 			g.serves(host, inBackup)
 			g.hasNoTraceOfARestore()
 			require.NotRegexp(t, "changed from dom0|has failed|corrupt", succeeds(t, host, "events"))
+
+			kept := find(host.Status(), "db").Snapshots
+			require.Len(t, kept, 1)
+			succeeds(t, host, "snapshot", "revert", "db", kept[0].Name, "--confirm", "db", "--when-ready")
+			g.serves(host, afterBackup)
 		})
 	}
 }
@@ -181,7 +187,8 @@ func TestBackupIsRestoredHalfway(t *testing.T) {
 			g.serves(g.A, inBackup)
 		},
 		"it is repeated on b": func(g *diskGuest, backup string, devices *halfWritable) {
-			succeeds(g.t, g.B, "restore", "db", backup, "--confirm", "db", "--no-wait")
+			require.Contains(g.t, isRefused(g.t, g.B, "restore", "db", backup, "--confirm", "db"), "add --discard-present")
+			succeeds(g.t, g.B, "restore", "db", backup, "--confirm", "db", "--discard-present", "--no-wait")
 			devices.broken.Store(false)
 			g.A.PowerOn()
 			g.serves(g.B, inBackup)

@@ -18,6 +18,9 @@ func (r *restoring) create(ctx context.Context) error {
 	if err := r.requireLocal("restore of a VM that the pool does not have"); err != nil {
 		return err
 	}
+	if r.discardPresent {
+		return fmt.Errorf("the pool has no VM %s, so --discard-present does not apply", r.name)
+	}
 	m := r.backup.Manifest
 	config, err := r.config(ctx)
 	if err != nil {
@@ -25,6 +28,8 @@ func (r *restoring) create(ctx context.Context) error {
 	}
 	// Under another name it may run beside the original, so it must not have that one's UUID and MAC addresses.
 	vm := &v1.Import{Vm: r.name, Level: cmp.Or(r.level, m.Level), Config: config, Second: r.second, NewIdentity: r.name != m.VM}
+	// It still has that one's IP addresses.
+	vm.Disconnected = r.disconnected || vm.NewIdentity && !r.connected && len(r.bridges) == 0
 	if level, err := api.ParseLevel(vm.Level); err == nil { // else the daemon refuses it
 		vm.Level = level
 	}

@@ -1,6 +1,8 @@
 package operate
 
 import (
+	"errors"
+
 	"github.com/spf13/cobra"
 
 	"holdfast/xen/api"
@@ -9,8 +11,11 @@ import (
 
 // fromDestination has the pool restore a backup that one of its destinations holds.
 func (r *restoring) fromDestination(cmd *cobra.Command) (err error) {
-	if err := rejectFlags(cmd, "with --from", "bridge", "backup-of", "trust-config"); err != nil {
+	if err := rejectFlags(cmd, "with --from", "bridge", "trust-config"); err != nil {
 		return err
+	}
+	if r.backupOf != "" && r.backupOf != r.name {
+		return errors.New("with --from, --backup-of accepts only another VM of the same name; restore any other backup from its file")
 	}
 	restore := &v1.RestoreBackup{Destination: r.destination, Backup: r.path, DiscardPresent: r.discardPresent}
 	request := &v1.DoRequest{Order: &v1.DoRequest_RestoreBackup{RestoreBackup: restore}}
@@ -26,11 +31,11 @@ func (r *restoring) fromDestination(cmd *cobra.Command) (err error) {
 		return err
 	}
 	if exists := request.Expect != ""; exists {
-		restore.Vm = r.name
-		err = rejectFlags(cmd, "because "+r.name+" exists", "level", "second", "disconnected")
+		restore.Vm, request.Force = r.name, r.backupOf != ""
+		err = rejectFlags(cmd, "because "+r.name+" exists", "level", "second", "connected", "disconnected")
 	} else {
-		restore.As = &v1.NewVM{Name: r.name, Level: r.level, Second: r.second, Disconnected: r.disconnected}
-		err = rejectFlags(cmd, "because the pool has no VM "+r.name, "discard-present", "timeout")
+		restore.As = &v1.NewVM{Name: r.name, Level: r.level, Second: r.second, Connected: r.connected, Disconnected: r.disconnected}
+		err = rejectFlags(cmd, "because the pool has no VM "+r.name, "discard-present", "timeout", "backup-of")
 	}
 	if err != nil {
 		return err

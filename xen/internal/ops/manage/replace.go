@@ -29,7 +29,7 @@ type replacement struct {
 	manifest       *archive.Manifest
 	predecessors   []int // see matchDisks
 	discardPresent bool
-	// mustBeOff is for a backup that the caller sends. That never stops a VM, and keeps nothing of its present disks.
+	// mustBeOff is for a backup that the caller sends. That never stops a VM.
 	mustBeOff bool
 	// revision, if it is set, is that of the VM whose data the caller has agreed to lose. Nothing would keep what came after it.
 	revision string
@@ -63,18 +63,10 @@ func (m *backupCommands) hostOfReplacement(vm string, able model.NodeSet) string
 
 // planReplacement completes a plan from planForVM, but for its command and action.
 func (m *backupCommands) planReplacement(r request, p *plan, with replacement) error {
-	if err := m.admitReplacement(r, p, &with); err != nil {
-		return err
-	}
 	p.consequence = fmt.Sprintf("The disks of %s will be replaced with %s from %s, and %[1]s will boot from them.",
 		p.vm, with.What, with.manifest.Time.Local().Format("2006-01-02 15:04:05 MST"))
-	if with.discardPresent {
-		p.consequence += " Its present data will be LOST."
-	} else {
-		p.consequence += " Its present data is kept as a snapshot."
-		if lifetime := m.lifetime(p, with.present); lifetime > 0 {
-			p.warning += " The snapshot that keeps the replaced data expires after " + events.Duration(lifetime) + "."
-		}
+	if err := m.admitReplacement(r, p, &with); err != nil {
+		return err
 	}
 	p.impact = m.startImpact(r, p)
 	if !m.node.Pool().VM(p.order.VM).Off {
@@ -85,7 +77,8 @@ func (m *backupCommands) planReplacement(r request, p *plan, with replacement) e
 	return nil
 }
 
-// admitReplacement gives a plan its run, unless that is known to fail. The manifest is nil in a dry run that has brought none.
+// admitReplacement gives a plan its run, unless that is known to fail, and adds to its consequence what becomes of the present data.
+// The manifest is nil in a dry run that has brought none.
 func (m *backupCommands) admitReplacement(r request, p *plan, with *replacement) (err error) {
 	c := m.node.Pool().VM(p.order.VM)
 	if with.disks, err = m.mirroredDisks(p, &c, m.node.Self()); err != nil {
@@ -98,10 +91,23 @@ func (m *backupCommands) admitReplacement(r request, p *plan, with *replacement)
 	if err := m.checkReplacement(p, with); err != nil {
 		return err
 	}
+	if with.manifest != nil && with.Snapshot == "" {
+		if err := m.checkBackupIsOf(p, with.manifest, with.What, r.Force); err != nil {
+			return err
+		}
+	}
 	if with.manifest != nil {
 		with.Indexes = m.matchDisks(p, with.manifest.Disks, with.predecessors, with.What)
 		if err := m.checkDisksFit(p, with.manifest, with.Indexes, with.What); err != nil {
 			return err
+		}
+	}
+	if with.discardPresent {
+		p.consequence += " Its present data will be LOST."
+	} else {
+		p.consequence += " Its present data is kept as a snapshot."
+		if lifetime := m.lifetime(p, with.present); lifetime > 0 {
+			p.warning += " The snapshot that keeps the replaced data expires after " + events.Duration(lifetime) + "."
 		}
 	}
 	p.local, p.unconditional, p.worksOn, p.phase = true, true, m.node.Self(), activity.Staging
@@ -182,6 +188,10 @@ func (m *backupCommands) checkReplacement(p *plan, with *replacement) error {
 	}
 	if err := m.checkCopyToReplace(p, with); err != nil || with.discardPresent {
 		return err
+	}
+	if conflict := m.cfg.Activity.Check(activity.Request{Command: activity.TakeImage, VM: c.VM}); conflict != nil && conflict.Phase == activity.Stalled {
+		conflict.Text += " Until then its disks cannot be kept as a snapshot. To replace them anyway, add --discard-present."
+		return refusalOf(conflict)
 	}
 	if c.Off {
 		if err := m.checkImage(p); err != nil {

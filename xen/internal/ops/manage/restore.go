@@ -13,14 +13,16 @@ import (
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/internal/archive"
 	"holdfast/xen/internal/base/refusal"
+	"holdfast/xen/internal/base/space"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/ops/replace"
+	"holdfast/xen/xlcfg"
 )
 
-// A backup that the caller sends replaces the disks of a VM that is off, and keeps nothing of the present ones.
+// A backup that the caller sends replaces the disks of a VM that is off.
 
 // inspectRestore reads the manifest that a dry run may bring.
-func (m *backupCommands) inspectRestore(_ context.Context, r request) (planner, error) {
+func (m *backupCommands) inspectRestore(ctx context.Context, r request) (planner, error) {
 	var manifest *archive.Manifest
 	if text := r.GetRestore().GetManifest(); text != "" {
 		parsed, err := archive.ParseManifest([]byte(text))
@@ -29,7 +31,21 @@ func (m *backupCommands) inspectRestore(_ context.Context, r request) (planner, 
 		}
 		manifest = &parsed
 	}
-	return onlyDryRun("/v1/upload", func(r request) (*plan, error) { return m.planRestore(r, manifest, nil) }), nil
+	return onlyDryRun("/v1/upload", m.plannerOfRestore(ctx, r, manifest, nil)), nil
+}
+
+// plannerOfRestore first checks that the present disks can be kept. How much room the backup needs is known only when it has arrived.
+// It must not be called in the loop.
+func (m *backupCommands) plannerOfRestore(ctx context.Context, r request, manifest *archive.Manifest, extract extractor) planner {
+	var obstacle error
+	if asked := r.GetRestore(); !asked.GetDiscardPresent() {
+		m.checkCopies(ctx, asked.GetVm())
+		obstacle = m.checkDisksToReplace(ctx, asked.GetVm(), space.Request{}, false)
+	}
+	return func(r request) (*plan, error) {
+		p, err := m.planRestore(r, manifest, extract)
+		return p, cmp.Or(err, obstacle)
+	}
 }
 
 // extractor supplies the data of a backup: see replace.Source.
@@ -55,12 +71,12 @@ func (m *backupCommands) planRestore(r request, manifest *archive.Manifest, extr
 		}
 	}
 	p.action, p.progress = fmt.Sprintf("restore %s from %s", p.vm, backup), "The backup is being received and verified."
-	p.consequence = fmt.Sprintf("All copies of the disks of %s will be replaced with %s, and %[1]s will be started. "+
-		"Its present data will be LOST.", p.vm, backup)
+	p.consequence = fmt.Sprintf("All copies of the disks of %s will be replaced with %s, and %[1]s will be started.", p.vm, backup)
 	p.result = fmt.Sprintf("%s is restored, and starts on %s. Its other copy is overwritten by a resync.", p.vm, m.node.SelfName())
 	return p, m.admitReplacement(r, p, &replacement{
-		Source: replace.Source{What: "the backup", Extract: extract}, manifest: manifest, discardPresent: true, mustBeOff: true,
-		revision: r.Expect, instead: "Or run this command on its other host, or restore the backup under another name.",
+		Source: replace.Source{What: "the backup", Extract: extract}, manifest: manifest, mustBeOff: true,
+		discardPresent: r.GetRestore().GetDiscardPresent(), revision: r.Expect,
+		instead: "Or run this command on its other host, or restore the backup under another name.",
 	})
 }
 
@@ -103,17 +119,30 @@ func (m *backupCommands) checkDisksFit(p *plan, manifest *archive.Manifest, inde
 			p.warning += fmt.Sprintf(" Disk %s is larger than in %s, and the rest of it is zeroed.", d.Name, source)
 		}
 	}
-	// A name can be used again after its VM was deleted, and pools may share a folder.
 	changed, _ := m.cfg.Toolstack.Diff(definition.Config, manifest.Config)
-	if slices.Contains(changed, "uuid") {
-		p.warning += fmt.Sprintf(" %s has another UUID, so it may be of a DIFFERENT VM named %s.", capitalize(source), manifest.VM)
-	}
 	// An image has the offset that its guest had set.
 	isClock := func(key string) bool { return key == "rtc_timeoffset" || key == "localtime" }
 	onlyClock := len(changed) > 0 && len(slices.DeleteFunc(changed, isClock)) == 0
 	if manifest.Config != definition.Config && !onlyClock {
 		p.warning += fmt.Sprintf(" %s keeps its configuration, which differs from the one in %s.", p.vm, source)
 	}
+	return nil
+}
+
+// checkBackupIsOf refuses the backup of another VM, unless that is accepted. A name can be used again after its VM was deleted, and
+// pools may share a folder, so the UUID decides.
+func (m *backupCommands) checkBackupIsOf(p *plan, manifest *archive.Manifest, source string, accepted bool) error {
+	definition, _ := m.node.Definition(p.order.VM)
+	if xlcfg.SameUUID(definition.Config, manifest.Config) {
+		return nil
+	}
+	text := fmt.Sprintf("%s has another UUID, so it may be of a DIFFERENT VM named %s.", capitalize(source), manifest.VM)
+	if !accepted {
+		advice := fmt.Sprintf(" Restore it under a new name. To replace the disks of %s with it anyway, give the command "+
+			"restore with --backup-of %.80q.", p.vm, manifest.VM)
+		return refuse(model.CodeInvalid, text+advice, "")
+	}
+	p.warning += " " + text
 	return nil
 }
 
@@ -146,8 +175,9 @@ func (m *backupCommands) restore(ctx context.Context, r request, from io.Reader)
 		}
 		return cmp.Or(backup.Extract(write), ctx.Err())
 	}
+	planner := m.plannerOfRestore(ctx, r, &backup.Manifest, extract)
 	op, err := m.runner.inspectAndStart(ctx, r, command{plan: func(r request) (*plan, error) {
-		p, err := m.planRestore(r, &backup.Manifest, extract)
+		p, err := planner(r)
 		if err == nil {
 			m.reportFailedRestore(r, p)
 		}

@@ -102,7 +102,10 @@ func (w *world) effectOnGuest(op *operation) func() bool {
 			return booted() || keptRunning
 		}
 	case "create_vm", "import_vm", "restore":
-		return func() bool { return booted() || op.overlapped && w.configs[op.Vm].Off }
+		return func() bool {
+			lacksSnapshot := op.keepsPresent() && w.snapshotOf(op) == nil
+			return !lacksSnapshot && (booted() || op.overlapped && w.configs[op.Vm].Off)
+		}
 	case "reboot", "fail_over", "fail_back":
 		return booted
 	case "configure":

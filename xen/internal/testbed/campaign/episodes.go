@@ -122,12 +122,20 @@ func backUpAndRestore(a *author) {
 	}
 	a.run("any", "stop VM")
 	a.wait(100*time.Millisecond, 2*time.Second)
-	at := pick(a, "VM.primary", "VM.second")
-	if a.chance(0.3) {
+	const restore = "restore VM VM.tar --confirm VM"
+	switch home := pick(a, "VM.primary", "VM.second"); {
+	case a.chance(0.3):
 		a.run("any", "forget VM --confirm VM")
-		at = pick(a, a.hosts...)
+		a.run(pick(a, a.hosts...), restore)
+	case a.chance(0.3):
+		a.run(home, restore+" --discard-present")
+	case a.snapshots != nil:
+		a.run(home, restore)
+		a.snapshots[a.vm] = append(a.snapshots[a.vm], "VM.snapshot")
+	default: // the other episodes of such a plan expect no snapshot
+		a.run(home, restore)
+		a.add("any$ snapshot delete VM --all --confirm VM")
 	}
-	a.run(at, "restore VM VM.tar --confirm VM")
 }
 
 // forget removes a VM, and protects it again or gives its name to a new one, perhaps on the same volume.

@@ -26,7 +26,13 @@ func (op *operation) replaces() bool {
 }
 
 func (op *operation) discardsPresent() bool {
-	return op.request.GetRevertSnapshot().GetDiscardPresent() || op.request.GetRestoreBackup().GetDiscardPresent()
+	r := op.request
+	return r.GetRevertSnapshot().GetDiscardPresent() || r.GetRestoreBackup().GetDiscardPresent() || r.GetRestore().GetDiscardPresent()
+}
+
+// keepsPresent reports whether an operation has to take a snapshot of the disks that it overwrites.
+func (op *operation) keepsPresent() bool {
+	return (op.replaces() || op.request.GetRestore() != nil) && !op.discardsPresent()
 }
 
 // undoes reports whether a write must be gone from the VM's disks.

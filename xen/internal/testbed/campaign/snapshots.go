@@ -170,7 +170,7 @@ func (op *operation) asksFor(s *snapshot) bool {
 	if takes != nil {
 		return takes.Name == s.Name || takes.Name == "" && !keepsPresent
 	}
-	return keepsPresent && op.replaces() && !op.discardsPresent()
+	return keepsPresent && op.keepsPresent()
 }
 
 // awaitSnapshot returns at the moment at which a host has taken the next one.
