@@ -149,6 +149,8 @@ const (
 	DaemonIgnoresDamage
 	// DaemonBreaksBeforeMake gives up a copy before those that take its place have every block.
 	DaemonBreaksBeforeMake
+	// DaemonDropsHints forgets the checksums that a power cut has voided, so that a bad block there passes for an interrupted write.
+	DaemonDropsHints
 	// ResyncForgetsBlock leaves the second block that a copy has missed out of its resync.
 	ResyncForgetsBlock
 	numBugs

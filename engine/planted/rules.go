@@ -88,6 +88,7 @@ var about = [numBugs]struct {
 	DaemonSkipsChecksums:   {"daemon-skips-checksums", []string{"R11"}, Resync},
 	DaemonIgnoresDamage:    {"daemon-ignores-damage", []string{"R11"}, Resync},
 	DaemonBreaksBeforeMake: {"daemon-breaks-before-make", []string{"R11"}, Resync},
+	DaemonDropsHints:       {"daemon-drops-hints", []string{"R11"}, Resync},
 
 	XenLosesAVX:  {"xen-loses-avx", []string{"R13"}, Epochs},
 	XenSkipsPage: {"xen-skips-page", []string{"R13"}, Epochs},

@@ -107,13 +107,17 @@ func (t *checksums) Close() error {
 	return errors.Join(t.Sums.Close(), t.digests.Close())
 }
 
-// storeDigests gives the intact blocks of an extent that was read the digests that they lack.
+// storeDigests gives the intact blocks of an extent that was read the digests that they lack. Doubtful ones keep their hints.
 func (c *Copy) storeDigests(r *extentRead) error {
 	c.busy.take(r.blocks)
 	defer c.busy.release(r.blocks)
 	known, digests, err := c.sums.readBoth(r.blocks)
 	for i := 0; i < len(known) && err == nil; i++ {
 		number, data := r.blocks.first+int64(i), r.block(i)
+		if contradictsHint(known[i], digests[i], data) {
+			r.hinted = true
+			continue
+		}
 		if known[i] == 0 || digests[i] == digestOf(known[i], data) || sums.Of(data) != known[i] {
 			continue
 		}

@@ -12,6 +12,7 @@ import (
 // with a known bad block as unsupported, so that the caller reads it and gets the error.
 func (c *Copy) CloneTo(to device.Device, toAt, at, size int64) ([]sums.Sum, error) {
 	s, _, _ := c.span(at, int(size))
+	c.judgeFirstUse(s)
 	c.busy.take(s)
 	defer c.busy.release(s)
 	if len(c.holes.within(s)) > 0 {

@@ -8,7 +8,7 @@
 // again when Holdfast is gone.
 //
 // After a loss of power, extents in the write intent may hold anything that was written since they were equal on both
-// copies. So their sums count for nothing then, unless they were secured. All others are as they were when they were taken out of
+// copies. So their sums are only hints then, unless they were secured. All others are as they were when they were taken out of
 // the intent, data and sums. A crash of the program alone spares the sums: see Place.ReplayChecksums.
 package disk
 
@@ -45,6 +45,8 @@ type Copy struct {
 	scrub            *scrubProgress
 	secured          securedExtents
 	changedBeside    bool          // the opening has found other data than the records describe
+	noHints          bool          // its void checksums describe other data, or it has never had any
+	paired           bool          // Place.Paired
 	closedAs         *marks.State  // in place of marks, during a visit to a closed copy
 	cleared          atomic.Uint64 // rises after blocks have changed without getting a checksum, and before they are released
 
@@ -56,13 +58,17 @@ type Copy struct {
 
 	unblinding busy // of extents, not of blocks
 
+	referee Referee // may be nil
+	judging busy    // the blocks about which it is being asked; taken before busy
+
 	mu    sync.Mutex
 	blind model.Bitmap // extents whose sums count for nothing: those that the last loss of power found in the write intent
 	some  bool         // there are any
 
 	untouched  untouchedBlocks
-	lastHole   byteRange // see inHole
-	unreadable []uint32  // see TakeUnreadable
+	hinted     model.Bitmap // the extents that have got hints in this opening, until a resync reads them
+	lastHole   byteRange    // see inHole
+	unreadable []uint32     // see TakeUnreadable
 
 	failed error // why something written may never be durable; nil: all of it can be
 	// unreported are the failed syncs for which no flush of that disk has failed yet.
@@ -100,8 +106,9 @@ func (c *Copy) span(at int64, n int) (s span, begin, end int64) {
 
 // Read reads from a sector on.
 func (c *Copy) Read(sector uint64, b []byte) error {
-	err := c.get(sector, b, false)
 	s, _, _ := c.span(int64(sector)*Sector, len(b))
+	c.judgeFirstUse(s)
+	err := c.get(sector, b, false)
 	if err == nil {
 		c.touch(s)
 	} else if errors.Is(err, errUnread) {
@@ -204,10 +211,18 @@ func (c *Copy) ChecksumsCached(sector uint64, count uint32) bool {
 
 // WriteSummed is like Write, and keeps the sums that come with the bytes.
 func (c *Copy) WriteSummed(sector uint64, d sums.Data, durable bool) error {
-	at, b := int64(sector)*Sector, d.Bytes
-	s, begin, end := c.span(at, len(b))
+	at := int64(sector) * Sector
+	c.judgeEdges(at, len(d.Bytes))
+	s, _, _ := c.span(at, len(d.Bytes))
 	c.busy.take(s)
 	defer c.busy.release(s)
+	return c.writeTaken(at, d, durable)
+}
+
+// writeTaken writes to blocks that the caller has taken.
+func (c *Copy) writeTaken(at int64, d sums.Data, durable bool) error {
+	b := d.Bytes
+	s, begin, end := c.span(at, len(b))
 	if err := errors.Join(c.beginWrite(s), c.see(s)); err != nil {
 		return err
 	}
@@ -219,7 +234,7 @@ func (c *Copy) WriteSummed(sector uint64, d sums.Data, durable bool) error {
 	}
 	since, found := c.flusher.mark(), c.holes.within(s)
 	c.sums.recent.beginChange(s)
-	err = c.put(int64(sector), b, len(found) == 0)
+	err = c.put(at/Sector, b, len(found) == 0)
 	if err != nil || slices.Contains(fresh, 0) {
 		c.cleared.Add(1)
 	}
@@ -280,11 +295,11 @@ func (c *Copy) summed(fresh, digests []sums.Sum, d sums.Data, at, begin, end int
 	return fresh, nil
 }
 
-// see clears the sums of blind extents that are about to be used.
+// see voids the sums of blind extents that are about to be used.
 func (c *Copy) see(s span) error {
 	blocks := c.extentBlocks()
 	for x := s.first / blocks; x <= s.last/blocks; x++ {
-		if err := c.unblind(uint32(x), func() error { return c.clearSums(x*blocks, blocks) }); err != nil {
+		if err := c.unblind(uint32(x), func() error { return c.voidSums(uint32(x)) }); err != nil {
 			return err
 		}
 	}

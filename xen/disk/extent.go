@@ -15,13 +15,20 @@ func (c *Copy) extent(x uint32) (sector uint64, n int) {
 	return sector, int(min(int64(c.head.ExtentSectors)*Sector, c.head.Size-int64(sector)*Sector))
 }
 
+// blocksOf returns the blocks of an extent.
+func (c *Copy) blocksOf(x uint32) span {
+	sector, n := c.extent(x)
+	s, _, _ := c.span(int64(sector)*Sector, n)
+	return s
+}
+
 // ReadExtent returns an extent as WriteExtent of another copy takes it: behind the data is which blocks are wrong, if there are any.
 // Blocks without a checksum get one.
 func (c *Copy) ReadExtent(x uint32) ([]byte, error) { return c.ReadExtentSince(x, 0) }
 
 // ReadExtentSince is ReadExtent for KeepUntouched. It takes the state that the copy had when it was opened, or 0.
 func (c *Copy) ReadExtentSince(x uint32, state uint64) ([]byte, error) {
-	r, err := c.readWhole(x)
+	r, err := c.readJudged(x)
 	bad, ok := recordedDamage(err)
 	if !ok {
 		return r.data, err

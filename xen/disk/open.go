@@ -36,6 +36,8 @@ type Place struct {
 	Stale bool
 	// InSync says that the data counts as it is, so a copy of an earlier generation keeps its checksums.
 	InSync bool
+	// Paired says that the other copy is in sync too, so that it is worth asking about blocks that never had a checksum.
+	Paired bool
 	// Failed says that the disks refused something since they were opened last: one that takes no writes does not open. It
 	// must not be said while somebody else writes to them.
 	Failed bool
@@ -100,8 +102,10 @@ func Open(p Place, want marks.Head) (*Copy, error) {
 }
 
 func newCopy(p Place, head marks.Head) *Copy {
-	c := &Copy{head: head, thin: p.thinParts(), maybeUnallocated: p.maybeUnallocatedParts(), scrub: &scrubProgress{}}
+	c := &Copy{head: head, thin: p.thinParts(), maybeUnallocated: p.maybeUnallocatedParts(), scrub: &scrubProgress{}, paired: p.Paired}
 	c.busy.init()
+	c.judging.init()
+	c.hinted = model.NewBitmap(int(head.Extents))
 	c.unblinding.init()
 	return c
 }
@@ -193,7 +197,7 @@ func (c *Copy) begin(p Place) error {
 	if c.lost {
 		c.marks.Lose()
 	}
-	c.blind = unreliableExtents(&state)
+	c.blind, c.noHints = unreliableExtents(&state), c.changedBeside || state.Opening == 0
 	c.some = c.blind.Len() > 0
 	c.scrub.load(p, &c.head, c.blind, c.changedBeside)
 	if c.some && !c.changedBeside {

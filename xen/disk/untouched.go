@@ -61,6 +61,15 @@ func (c *Copy) isUntouched(block int64) bool {
 	return u.extents != nil && u.extents.Has(x) && (u.touched[x] == nil || !u.touched[x].Has(i))
 }
 
+func (c *Copy) anyUntouched(s span) bool {
+	for block := s.first; block <= s.last; block++ {
+		if c.isUntouched(block) {
+			return true
+		}
+	}
+	return false
+}
+
 // KeepUntouched returns the result of another copy's ReadExtentSince with this copy's data in place of the bad blocks that are untouched
 // since a state, which this copy must have. 0 is no state.
 func (c *Copy) KeepUntouched(x uint32, content []byte, state uint64) []byte {

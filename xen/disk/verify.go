@@ -29,6 +29,7 @@ type extentRead struct {
 	data    []byte
 	known   []sums.Sum // 0: the block has no checksum
 	cleared uint64     // Copy.cleared before the read
+	hinted  bool       // some blocks are doubtful
 }
 
 func (r *extentRead) block(i int) []byte {
@@ -170,16 +171,23 @@ func (c *Copy) storeMissing(r *extentRead) (complete bool, err error) {
 	if missing := r.missing(c.maybeUnallocated); missing != nil && !planted.On(planted.DaemonSkipsChecksums) {
 		c.busy.take(r.blocks)
 		defer c.busy.release(r.blocks)
-		if err := c.sums.Read(r.blocks.first, r.known); err != nil || c.cleared.Load() != r.cleared {
+		known, hints, err := c.sums.readBoth(r.blocks)
+		if err != nil || c.cleared.Load() != r.cleared {
 			return false, err
 		}
+		r.known = known
 		bad := c.holes.within(r.blocks)
 		for _, i := range missing {
 			number := r.blocks.first + int64(i)
 			if _, isBad := bad[number]; r.known[i] != 0 || isBad {
 				continue
 			}
-			if err := c.sums.writeBlock(number, r.block(i)); err != nil {
+			sum := sums.Of(r.block(i))
+			digest := digestOf(sum, r.block(i))
+			if contradictsHint(0, hints[i], r.block(i)) {
+				digest = hintBeside(sum, hints[i])
+			}
+			if err := c.sums.writeBoth(number, []sums.Sum{sum}, []sums.Sum{digest}); err != nil {
 				return false, err
 			}
 		}

@@ -41,6 +41,13 @@ func overwriteParts(permit mirror.Permit, c *disk.Copy, extent uint32, parts mod
 	return c.WriteParts(extent, parts, data)
 }
 
+func overruleBlock(permit mirror.Permit, c *disk.Copy, d *disk.Doubt, data []byte) (bool, error) {
+	if err := permit.Check(); err != nil {
+		return false, err
+	}
+	return c.Overrule(d, data)
+}
+
 // storeInJournal stores an entry for a recovery copy. whole says that it is the given extent.
 func storeInJournal(permit mirror.Permit, j *recovery.Journal, entry recovery.Entry, whole bool, extent uint32) error {
 	switch err := permit.Check(); {

@@ -23,6 +23,7 @@ import (
 // destructive are the names through which the packages below destroy data, and the files that may use them besides destroy.go.
 var destructive = map[string][]string{
 	"WriteExtent":        nil,
+	"Overrule":           nil,
 	"ZeroExtent":         nil,
 	"StoreExtent":        nil,
 	"disk.Erase":         nil,

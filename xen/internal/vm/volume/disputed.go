@@ -16,6 +16,9 @@ import (
 // disputedFolder, in the folder for copies, has the data that a scrub or a resync has given up although no checksum showed it to be wrong.
 const disputedFolder = ".differing"
 
+// interruptedSuffix ends the name of such a file that a power cut explains. It gets no to-do.
+const interruptedSuffix = ".interrupted"
+
 // keepingDisputed returns an operation that saves such data before it overwrites an extent of a copy that is in sync (R11). If it
 // cannot, both copies keep their versions until the next scrub. It does not fail then, because a resync would follow.
 func (v *Volume) keepingDisputed(extent uint32, content []byte, overwrite func(*disk.Copy) error) func(*disk.Copy) error {
@@ -50,9 +53,21 @@ func (v *Volume) saveUnproven(g *geometry, versions []disk.Version) {
 
 // saveVersion saves data in disputedFolder, and describes its position for an event.
 func (v *Volume) saveVersion(g *geometry, version disk.Version) (where, path string, err error) {
-	name, offset := g.locate(version.At)
 	path = v.versionPath(g, version)
-	return fmt.Sprintf("byte %d of %s", offset, name), path, v.store.saveDisputed(path, version.Data)
+	return g.describe(version.At), path, v.store.saveDisputed(path, version.Data)
+}
+
+// saveInterrupted is saveVersion for data that needs no operator.
+func (v *Volume) saveInterrupted(g *geometry, version disk.Version) (where, path string, err error) {
+	if path = v.versionPath(g, version) + interruptedSuffix; !exists(path) {
+		err = v.store.saveDisputed(path, version.Data)
+	}
+	return g.describe(version.At), path, err
+}
+
+func (g *geometry) describe(at int64) string {
+	name, offset := g.locate(at)
+	return fmt.Sprintf("byte %d of %s", offset, name)
 }
 
 func (v *Volume) versionPath(g *geometry, version disk.Version) string {
@@ -79,6 +94,7 @@ func (s *Store) saveDisputed(path string, data []byte) error {
 	if err := os.MkdirAll(folder, 0o700); err != nil {
 		return err
 	}
+	s.cfg.Node.Log().Info("keeping a version of some blocks", "file", path)
 	files := s.claims.AccessBelow(folder)
 	return errors.Join(files.WriteFile(path, data), files.SyncFolder(s.cfg.Folder))
 }

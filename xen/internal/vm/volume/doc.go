@@ -26,7 +26,10 @@
 // scrub finds that the copies differ where neither has a checksum, the guest keeps the data that it sees. The other version is saved in a
 // file, which the event versions-kept names.
 //
-// A power cut can leave a block unreadable and without its checksum. At levels restart and ha, the next resync repairs it from the other
+// A power cut turns the checksums near recent writes into hints. The other copy is asked about a block that contradicts its hint, before the
+// guest first uses it and before a resync sends it (hints.go).
+//
+// A power cut can also leave a block unreadable and without its checksum. At levels restart and ha, the next resync repairs it from the other
 // copy, if that was in sync. This requires that the guest has not used the block, and that the copy has stayed open, since the VM booted.
 // Reads of it fail until the resync ends. Otherwise, and at level ft, the other version may be outdated. It is then saved in such a file,
 // and the guest gets an I/O error until the block is overwritten.

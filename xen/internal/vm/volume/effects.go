@@ -1,6 +1,7 @@
 package volume
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -216,6 +217,9 @@ func (v *Volume) readInto(id uint64, into *payloadCache, key uint64, read func(*
 			return err
 		},
 		done: func(err error) {
+			if errors.Is(err, errUndecided) {
+				return // the engine gives the resync up after its timeout, whereas an error would count against this copy
+			}
 			if err == nil {
 				v.keep(into, 0, key, data)
 			}

@@ -162,6 +162,11 @@ func (v *Volume) BeginEpoch() {
 
 // EpochKnown must be called when the engine has had EventCaptured. It is not for use inside an effect.
 func (v *Volume) EpochKnown() {
+	v.noteCheckpoints()
+	v.openGate()
+}
+
+func (v *Volume) openGate() {
 	for _, submit := range v.gate.open() {
 		submit()
 	}

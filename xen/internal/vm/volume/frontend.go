@@ -110,7 +110,7 @@ func (v *Volume) Withdraw() {
 		r.Payload.Reply(net.ErrClosed)
 	}
 	f.retryBeyond()
-	v.EpochKnown() // the frontend is closed, so this only disconnects those at the gate
+	v.openGate() // the frontend is closed, so this only disconnects those at the gate
 }
 
 // Traffic returns what the VM's domains on this host have read and written, through emulated and paravirtual devices alike.

@@ -27,6 +27,9 @@ type copyState struct {
 	common   commonState
 	openings uint64                 // how many were asked for
 	larger   *hypervisor.Definition // see Needs.Growth
+
+	checkpointed  bool      // like record, for storedRecord.ranWithCheckpoints
+	checkpointsIn model.Gen // the last one in which noteCheckpoints has written the record
 }
 
 // open ends the I/O in flight and opens the copy, also if it is open.
@@ -35,6 +38,7 @@ func (v *Volume) open(e *model.Effect) {
 	g, definition, domains := v.beginOpening(), v.definition, v.guest.Domains()
 	g.head.Made = e.Gen
 	stoppedTarget := g.Off && !g.inSync()
+	r := &referee{v: v, paired: g.inSync() && g.InSync.Len() > 1, ioTimeout: v.node.Settings().Mirror.IOTimeout}
 	v.closeCopy(func(o *opener) {
 		o.close((*disk.Copy).Close)
 		if !domains.Running {
@@ -42,6 +46,7 @@ func (v *Volume) open(e *model.Effect) {
 		}
 		// Failed tests the disk with a write. Nobody else writes to it: I/O begins, and can fail, only once the mirror is interposed.
 		o.place.Failed, o.place.Stale = ioFailed, stale
+		o.place.Paired = r.paired
 		c, record, err := o.open(&g)
 		if errors.Is(err, errNotWanted) {
 			return // the engine has given the copy up, so this is no disk fault
@@ -53,14 +58,16 @@ func (v *Volume) open(e *model.Effect) {
 		if err == nil && stoppedTarget {
 			o.env.Failed("watch the copy for writes from dom0", o.writers.Start(o.place))
 		}
+		checkpointed := new(o.record.get()).ranWithCheckpoints()
 		if err == nil {
+			c.SetReferee(r.judge)
 			// Before the engine hears that the copy is open: the guest's first write already depends on them.
 			if found := o.recoverProperties(definition, g.disks, domains.Domain); found != nil {
 				v.node.Post(func() { v.adoptProperties(found) })
 			}
 		}
 		v.node.Post(func() {
-			v.copy.record, v.copy.larger = record, larger
+			v.copy.record, v.copy.checkpointed, v.copy.larger = record, checkpointed, larger
 			v.opened(id, c, err)
 		})
 	})
@@ -99,7 +106,7 @@ func (v *Volume) opened(id uint64, c *disk.Copy, err error) {
 	default:
 		state := c.Marks().State()
 		s.open, s.ioFailed, v.record.err = c, false, nil
-		s.common = v.findCommonState(ev.Copy)
+		s.common = v.findCommonState(ev.Copy, s.checkpointed)
 		ev.Count, ev.Data, ev.Changed = v.head.Extents, state.Marked.Bytes(), state.Changed.Bytes()
 		if c.Lost() {
 			ev.Flags |= model.FlagLost

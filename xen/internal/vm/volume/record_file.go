@@ -34,6 +34,8 @@ type storedRecord struct {
 	OnDevices []string `json:"onDevices,omitempty"`
 	// Spare says that such a device was larger than its disk while the VM was off, so its end may have been written from dom0.
 	Spare bool `json:"spare,omitempty"`
+	// Checkpointed is the last branch on which the guest has had checkpoints here below level ft.
+	Checkpointed uint64 `json:"checkpointed,omitempty"`
 
 	model.CopyRecord
 }

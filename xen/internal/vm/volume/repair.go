@@ -44,6 +44,9 @@ type BlockRequest struct {
 	Blocks []disk.BadBlock `json:"blocks,omitempty"`
 	// Extents asks a host whose copy is closed for their sums.
 	Extents []uint32 `json:"extents,omitempty"`
+	// Doubts asks a host whose copy is open for its Versions that differ in one sector, or with AnyDifference in more.
+	Doubts        []DoubtfulBlock `json:"doubts,omitempty"`
+	AnyDifference bool            `json:"anyDifference,omitempty"`
 }
 
 // BlockReply answers a BlockRequest. It leaves out the blocks that the host cannot read.
@@ -52,6 +55,9 @@ type BlockReply struct {
 	Data      map[int64][]byte  `json:"data,omitempty"`
 	Different []int64           `json:"different,omitempty"`
 	Sums      map[uint32]uint64 `json:"sums,omitempty"`
+	// Versions answers Doubts, by number. Record is that of the copy with them, or nil if it proves nothing.
+	Versions map[int64][]byte  `json:"versions,omitempty"`
+	Record   *model.CopyRecord `json:"record,omitempty"`
 
 	unproven []disk.Version // of those in Different that may be current all the same
 }

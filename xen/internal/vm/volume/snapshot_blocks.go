@@ -17,6 +17,9 @@ import (
 
 // SupplyBlocks is ReadBlocks, but looks in this host's snapshots for the blocks that its copy lacks.
 func (v *Volume) SupplyBlocks(ctx context.Context, q *BlockRequest) (*BlockReply, error) {
+	if q.Doubts != nil {
+		return v.answerDoubts(ctx, q)
+	}
 	reply, err := v.ReadBlocks(ctx, q)
 	if err != nil {
 		reply = &BlockReply{Data: map[int64][]byte{}}
