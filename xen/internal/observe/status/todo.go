@@ -118,6 +118,16 @@ func (w *view) memberToDo(m *v1.Member) (items []todo.Item) {
 			"the sectors are readable again once they are rewritten.", corrupt[vm], m.Name, vm)
 		items = append(items, todo.CorruptSectors.Item(vm, m.Name, text))
 	}
+	kept := w.cfg.Inventory.KeptVersions(id)
+	for _, vm := range slices.Sorted(maps.Keys(kept)) {
+		files := kept[vm].First
+		if more := kept[vm].Count - 1; more > 0 {
+			files += fmt.Sprintf(" and %d more beside it", more)
+		}
+		text := fmt.Sprintf("nothing shows which version of some blocks of %s is right, so %s keeps the other one in %s. "+
+			"The name has the disk and the byte offset. Check the guest's data there, then delete what was kept.", vm, m.Name, files)
+		items = append(items, todo.VersionsKept.Item(vm, m.Name, text))
+	}
 	for _, health := range w.pool.Parts() {
 		if health.Retired && health.Node == id {
 			items = append(items, w.retiredToDo(health.Part, m.Name))

@@ -182,6 +182,8 @@ type Readiness struct {
 	Changed []model.VMID `json:"changed,omitempty"`
 	// Corrupt is as in Reply. It is nil only from an earlier release.
 	Corrupt map[string]string `json:"wrong,omitzero"`
+	// KeptVersions are the files in which the host keeps other versions of blocks, by VM.
+	KeptVersions map[string]KeptVersions `json:"keptVersions,omitempty"`
 	// Verified is as in Reply.
 	Verified map[string]time.Time `json:"verified,omitempty"`
 	// BrokenToDo is as in Reply.
@@ -250,4 +252,10 @@ type HomeState struct {
 	Released string `json:"released,omitempty"`
 	// Removed is the folder in which it keeps those of them that are removed from the guest.
 	Removed string `json:"removed,omitempty"`
+}
+
+// KeptVersions describes the files with other versions of a VM's blocks on a host.
+type KeptVersions struct {
+	First string `json:"first"`
+	Count int    `json:"count"`
 }

@@ -49,6 +49,22 @@ func (inv *Inventory) BrokenToDo(host model.NodeID) map[string]todo.Item {
 	return items
 }
 
+// KeptVersions returns the files in which a host keeps other versions of blocks for an operator, by VM.
+func (inv *Inventory) KeptVersions(host model.NodeID) map[string]cluster.KeptVersions {
+	if host != inv.node.Self() {
+		return inv.keptVersions[host]
+	}
+	found := map[string]cluster.KeptVersions{}
+	for _, v := range inv.cfg.Guests.All() {
+		if disks := v.Volume(); disks != nil {
+			if paths := disks.KeptVersions(); len(paths) > 0 {
+				found[v.Definition().Name] = cluster.KeptVersions{First: paths[0], Count: len(paths)}
+			}
+		}
+	}
+	return found
+}
+
 // Corrupt is like Broken for the sectors that cannot be read because their data are corrupt.
 func (inv *Inventory) Corrupt(host model.NodeID) map[string]string {
 	if host != inv.node.Self() {

@@ -85,8 +85,9 @@ type Inventory struct {
 	hotplugged  map[model.VMID]bool
 	hotplugScan time.Time // when the last one ended
 
-	unprotected [model.MaxNode + 1][]string // see Unprotected
-	degraded    [model.MaxNode + 1][]string // see DegradedArrays
+	unprotected  [model.MaxNode + 1][]string // see Unprotected
+	degraded     [model.MaxNode + 1][]string // see DegradedArrays
+	keptVersions [model.MaxNode + 1]map[string]cluster.KeptVersions
 
 	space [model.MaxNode + 1]*space.Usage // see Space
 

@@ -64,11 +64,12 @@ type Volume struct {
 	record   recordState
 	leftover leftoverState
 	scrub    scrubState
+	kept     keptVersions
 
 	opener  *opener
 	held    *heldWrites
 	writer  *worker.Queue // for writes that need not be durable yet: in parallel they would contend in the kernel
-	monitor *worker.Queue // looks for a bypassed mirror
+	monitor *worker.Queue // looks for a bypassed mirror, and for kept versions
 
 	recorder *worker.Queue // writes the record of the open copy
 
@@ -131,6 +132,7 @@ func (v *Volume) Poll() {
 	}
 	v.sweepStages()
 	v.pollScrub()
+	v.pollKeptVersions()
 	v.payloads.tidy(v.node.Oldest(v.env.ID), v.node.Now())
 	if c := v.copy.open; c != nil {
 		v.opener.queue.AddOnce("durability counter", func() { v.env.Failed("save the copy's durability counter", c.Remember()) })
