@@ -23,7 +23,13 @@ type checkedVM struct {
 }
 
 func newCheckedVM(t *testing.T, level string, scrub time.Duration) *checkedVM {
-	const size = 2 << 20
+	return newLargerCheckedVM(t, level, scrub, checkedBytes)
+}
+
+// checkedBytes is how much of its disk a checkedVM has written.
+const checkedBytes = 2 << 20
+
+func newLargerCheckedVM(t *testing.T, level string, scrub time.Duration, size int64) *checkedVM {
 	p := daemontest.Start(t)
 	v := &checkedVM{shippedVM: &shippedVM{Pool: p, t: t, C: p.JoinRemote("c")}, data: make([]byte, size)}
 	v.disks = map[string][]byte{"db": v.data}
@@ -35,7 +41,7 @@ func newCheckedVM(t *testing.T, level string, scrub time.Duration) *checkedVM {
 	time.Sleep(10 * time.Second)
 	v.A.ProtectDisk("db", level, size)
 	v.awaitRunning()
-	v.write(v.A, "db", 0, size)
+	v.write(v.A, "db", 0, checkedBytes)
 	require.NoError(t, dialDisk(t, v.A).Flush())
 	time.Sleep(3 * time.Second) // at level ft, for the checkpoint
 	v.a, v.b, v.c = v.A.Image("db"), filepath.Join(v.B.Copies("db"), "data"), filepath.Join(v.C.Copies("db"), "data")
