@@ -63,6 +63,7 @@
 //   - A block that has rotted in a copy or a snapshot stays intact on some member, and no guest, clone, snapshot or backup gets it
 //     wrong. A revert keeps every block intact in its snapshot. At the end each guest can read all its data, and if the daemons
 //     scrub, no bad block is left in a snapshot or in the copies of a running VM. One that such a copy reports is always repaired.
+//   - After rot-and-cut, a guest gets the bad block only at level ft, or if the other host is late. A to-do then names the good one.
 //   - crash: no daemon ends by itself, panics or hangs.
 //
 // These are the exceptions:
@@ -84,8 +85,8 @@
 //     evidence expires. A migration gets no such allowance for a twin that died before the guest was suspended.
 //   - After an incident with a power cut, a device without an identity may need an operator, as after any other power cut.
 //   - No traffic is redirected through a remote host, which has no replication link.
-//   - A block rots only if another host has it intact, and only after the pool has had 5 s at rest to make checksums. If a power cut
-//     or a failed flush voids its checksum, wrong data is taken back, and the guest writes back an unreadable block that the pool has
+//   - A block rots only if another host has it intact, and only after the pool has had 5 s at rest to make checksums. If a later power
+//     cut or failed flush voids its checksum, wrong data is taken back, and the guest writes back an unreadable block that the pool has
 //     saved in a file. While a copy that is in sync has rot, a probe cuts only its host's power. There is no probe while only a host
 //     that is down has a block, and a to-do reports the damage.
 //   - During a fault, leave need not wait for the successors of a host that the pool had replaced before the command. Beside a
@@ -142,6 +143,7 @@
 //	corrupt VM one|both KIND          the guest's next block becomes wrong or unreadable; it reads and rewrites that
 //	cold-data, read VM                guests no longer write the first three slots of a disk; the guest reads those
 //	rot VM HOST copy|snapshot N KIND  slot N goes bad in the host's copy or in the newest snapshot, and nobody reads it
+//	rot-and-cut VM HOST together|late slot 2 goes bad there, and both homes lose power; the other one may return late
 //	free-space HOST SIZE              that much is left in its folder for copies
 //	crash-after-rename HOST           reset it before its next rename is durable
 //	define VM HOST FILE               prepare data for protect, if the file is free; define-at does not ask

@@ -97,6 +97,9 @@ func Draw(seed uint64) *Plan {
 			a.episode(pick(a, kinds...))
 		}
 	}
+	if a.rots && a.chance(0.5) {
+		a.episode(rotNearPowerCut)
+	}
 	a.add("heal")
 	for _, vm := range a.vms { // so that a guest reads what is left
 		a.add("any$ start %s &", vm)

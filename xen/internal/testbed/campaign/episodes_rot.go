@@ -55,6 +55,13 @@ func rotInHomes(a *author) {
 	useDisks(a)
 }
 
+func rotNearPowerCut(a *author) {
+	a.add("heal\nrot-and-cut VM %s %s", pick(a, "VM.primary", "VM.primary", "VM.second"), pick(a, "together", "together", "late"))
+	if a.chance(0.3) {
+		useDisks(a)
+	}
+}
+
 func rotBeforeMove(a *author) {
 	a.rot("copy", a.someHomes()...)
 	replaceSecondCopy(a)

@@ -1,7 +1,6 @@
 package campaign
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -279,9 +278,7 @@ func (g *guest) readNewSlots(d *guestDisk) bool {
 		}
 		if found != nil {
 			g.checkDiscarded(found, data)
-			if !bytes.HasPrefix(data, found.block()) {
-				g.m.w.violate(RuleStale, "%s reads corrupt data in place of %v", g, found)
-			}
+			g.checkIntact(found, data)
 		}
 		d.slots = append(d.slots, found)
 	}

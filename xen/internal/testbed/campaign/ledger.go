@@ -18,8 +18,11 @@ const (
 	diskSlots = 8
 )
 
-// magic and the write's number begin a block. The rest is zeros, so a power cut cannot tear it.
+// magic and the write's number begin a block. The rest is zeros, so a power cut cannot tear it. The number is there numberRepeats times, or
+// two writes would differ in so few bytes that the pool takes it for damage.
 var magic = []byte("\xf7holdfast-write\xf7")
+
+const numberRepeats = 8
 
 // write is the unique content of a block.
 type write struct {
@@ -49,7 +52,8 @@ func (x *write) String() string {
 
 func (x *write) block() []byte {
 	block := make([]byte, blockSize)
-	binary.BigEndian.PutUint32(block[copy(block, magic):], uint32(x.number))
+	number := binary.BigEndian.AppendUint32(nil, uint32(x.number))
+	copy(block[copy(block, magic):], bytes.Repeat(number, numberRepeats))
 	return block
 }
 

@@ -42,7 +42,10 @@ var needs = map[planted.Bug]string{
 	planted.DaemonSkipsChecksums:      rotBeforeMove,
 	planted.DaemonIgnoresDamage:       rotBeforeMove,
 	planted.DaemonBreaksBeforeMake:    rotBeforeMove,
+	planted.DaemonDropsHints:          rotNearPowerCut,
 }
+
+const rotNearPowerCut = `\nrot-and-cut \S+ \S+\.primary `
 
 const rotBeforeMove = `\.primary copy \d wrong\n((rot|free-space) .*\n)*.* move-copy `
 
@@ -82,7 +85,7 @@ func hunt(t *testing.T, bug planted.Bug, rule string) uint64 {
 	}
 	needed := regexp.MustCompile(needs[bug])
 	seeds, text := uint64(plantedSeeds), ""
-	if needs[bug] == rotBeforeMove {
+	if needs[bug] == rotBeforeMove || needs[bug] == rotNearPowerCut {
 		seeds, text = rotSeeds, lostBlock
 	}
 	for seed := uint64(1); seed <= seeds; seed++ {

@@ -1,7 +1,6 @@
 package campaign
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"maps"
@@ -73,7 +72,7 @@ func (v *vm) awaitsFirstGuest() bool {
 // checkRotted demands that some member still has each of them intact. No daemon must be at work.
 func (w *world) checkRotted() {
 	for _, b := range w.rottedBlocks() {
-		if b.isLost() {
+		if b.isLost() && !w.isSavedForGuest(b.write) {
 			w.violate(RuleLost, "%s has lost %v, which was intact on one host when it rotted on another", b.of, b.write)
 		}
 	}
@@ -164,8 +163,9 @@ func (g *guest) readColdData() bool {
 		if !g.request(d, func(c diskClient) error { return c.Read(int64(slot)*slotSize, block) }) {
 			return false
 		}
-		if x != nil && !bytes.Equal(block, x.block()) {
-			g.m.w.violate(RuleStale, "%s reads corrupt data in place of %v", g, x)
+		if x != nil && !g.checkIntact(x, block) {
+			g.writeBackSaved()
+			return true // it reads again after its next write
 		}
 	}
 	g.hasToRead = false

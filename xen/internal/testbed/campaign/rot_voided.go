@@ -13,8 +13,9 @@ import (
 	intentlog "holdfast/xen/disk/marks"
 )
 
-// This file has what the pool owes for a rotten block whose checksum is void. Nobody could tell wrong data there from an unacknowledged
-// write, so that is taken back. Of an unreadable block the pool may save the other version in a file, for the operator to write back.
+// This file has what the pool owes for a rotten block whose checksum a later fault of the plan makes void. Of an unreadable block the pool
+// may save the other version in a file, for the operator to write back. Wrong data is taken back, because the copy may be the only one by
+// then, and any command could pass the block on. rot_power_cut.go has the step that leaves it.
 
 // checksumLife changes with each event that may void the checksums of the extents in a copy's write-intent log. A crash of the daemon
 // is none.
@@ -32,7 +33,10 @@ type copyRot struct {
 	of     *vm
 	host   *machine
 	life   checksumLife // in which it did
-	voided bool         // it was unreadable when it lost its checksum
+	voided bool         // it has lost its checksum, and the guest cannot read its good version
+
+	// These belong to rotAndCut.
+	nearCut, mayReachGuest, reachedGuest bool
 }
 
 // noteOpen is told of each file that a daemon opens. It takes the mutex.
@@ -46,7 +50,7 @@ func (m *machine) noteOpen(path string) {
 			if r.host != m || r.of.name != name || !slices.Contains(slots, r.slot) {
 				continue
 			}
-			if r.life == m.checksumLife() {
+			if r.life == m.checksumLife() || r.nearCut {
 				continue
 			}
 			f := diskFile{m, w.firstDiskOf(r.of, m)}

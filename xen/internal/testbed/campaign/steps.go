@@ -100,6 +100,9 @@ var verbs = map[string]verb{
 		}
 		return rot(w.vm(a.words[0]), a.hosts[0], a.number(3), a.words[4] == "unreadable")
 	}},
+	"rot-and-cut": {"VM HOST together|late", true, func(w *world, a arguments) error {
+		return w.rotAndCut(w.vm(a.words[0]), a.hosts[0], a.words[2] == "late")
+	}},
 	"cold-data": onWorld("", func(w *world, _ arguments) { w.firstHotSlot = coldSlots }),
 	"read":      {"VM", false, func(w *world, a arguments) error { return w.askToRead(w.vm(a.words[0])) }},
 	"free-space": {"HOST 0K|16K|64K|128K|256K|512K", true, func(_ *world, a arguments) error {

@@ -62,8 +62,8 @@ func (w *world) helps(item *v1.ToDo, s *v1.StatusResponse, v *v1.VM) bool {
 		return false // those faults have ended
 	case todo.Is(item, todo.LogIncomplete):
 		return !s.Majority && w.restoresPreventQuorum(s)
-	case todo.Is(item, todo.CopySetAside):
-		return false // it is about a former copy
+	case todo.Is(item, todo.CopySetAside, todo.VersionsKept):
+		return false // it is about former data
 	case todo.Is(item, todo.DeviceUnrecognized) && w.mustRecognize(known) && item.Member == known.current.host.name():
 		return false
 	case item.Vm != "":

@@ -1,0 +1,108 @@
+package campaign
+
+import (
+	"bytes"
+	"errors"
+	"slices"
+	"time"
+
+	"holdfast/engine/model"
+	"holdfast/faults"
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/core/todo"
+)
+
+// This file lets a block rot beside the guest's writes just before both of its hosts lose power, so that its checksum is void.
+
+const (
+	// slotBesideWrites is the cold slot that shares its extent with one that is written.
+	slotBesideWrites = coldSlots - 1
+	// lateReturn is how much later than the other a host may get its power back.
+	lateReturn = 8 * time.Second
+)
+
+// rotAndCut does that to a host's copy, and waits for the outcome. late says that the other host returns after the guest may have booted.
+//
+// The good version must survive in any case. The guest may be given the bad one only at level ft, or while the other host is late. A
+// to-do must then name the file with the good one, which the guest writes back.
+func (w *world) rotAndCut(v *vm, m *machine, late bool) error {
+	w.finishCommands()
+	if err := w.awaitChecksums(v); err != nil {
+		return err
+	}
+	c := w.configs[v.name]
+	homes := w.copyFiles(v, c.InSync)
+	if len(homes) != 2 || !c.InSync.Has(m.number()) || v.running() == nil || slices.ContainsFunc(homes, diskFile.hasRot) {
+		return errors.New("no guest runs on two intact copies there")
+	}
+	if err := w.rotCopy(v, m, slotBesideWrites, false); err != nil {
+		return err
+	}
+	r := w.copyRots[len(w.copyRots)-1]
+	r.nearCut, r.mayReachGuest = true, late || c.Level == model.LevelFT
+	defer func() { r.nearCut, r.mayReachGuest = false, false }()
+	w.mark(markRotNearPowerCut)
+
+	_ = w.makeBusy(v.name, time.Second) // without a guest the checksum may stay valid, which does no harm
+	w.sleep(900 * time.Millisecond)
+	for _, f := range homes {
+		f.host.powerOff(faults.UnsyncedTorn)
+	}
+	w.sleep(time.Second)
+	if late {
+		m.powerOn()
+		w.sleep(lateReturn)
+	}
+	w.heal()
+	w.awaitVerdict(r)
+	return nil
+}
+
+// awaitVerdict demands that both copies get the good version of a block again.
+func (w *world) awaitVerdict(r *copyRot) {
+	v := r.of
+	if w.awaitClaim() == nil {
+		w.violate(RuleStuck, "the pool is not redundant after a power cut near the rot of %v", r.write)
+		return
+	}
+	w.quiesce()
+	w.checkRotted()
+	if !r.reachedGuest {
+		return // it is like any other rot from now on
+	}
+	namesFile := func(item *v1.ToDo) bool { return todo.Is(item, todo.VersionsKept) && item.Vm == v.name }
+	if !w.poll(stuckTime, func() bool { return slices.ContainsFunc(w.status(r.host).GetToDoItems(), namesFile) }) {
+		w.violate(RuleStale, "%s was given corrupt data in place of %v, and no to-do says so", v.name, r.write)
+		return
+	}
+	r.voided = true
+	_ = w.askToRead(v) // the poll reports a guest that does not run
+	if !w.poll(stuckTime, func() bool {
+		w.quiesce()
+		return !slices.ContainsFunc(w.copyFiles(v, w.configs[v.name].InSync), func(f diskFile) bool { return !r.isIntactIn(f) })
+	}) {
+		w.violate(RuleLost, "%s cannot get %v back from the file that its to-do names", v.name, r.write)
+	}
+}
+
+// checkIntact judges what a guest has read in place of a write, and reports whether it is intact.
+func (g *guest) checkIntact(x *write, data []byte) bool {
+	if bytes.HasPrefix(data, x.block()) {
+		return true
+	}
+	for _, r := range g.m.w.copyRots {
+		if r.write == x && r.of == g.vm && r.mayReachGuest {
+			r.reachedGuest = true
+			return false
+		}
+	}
+	g.m.w.violate(RuleStale, "%s reads corrupt data in place of %v", g, x)
+	return false
+}
+
+// isSavedForGuest reports whether the pool has saved the good version of a block whose bad one a guest may be using.
+func (w *world) isSavedForGuest(x *write) bool {
+	return slices.ContainsFunc(w.copyRots, func(r *copyRot) bool {
+		return r.write == x && r.mayReachGuest && slices.ContainsFunc(w.machines, r.isSavedOn)
+	})
+}
