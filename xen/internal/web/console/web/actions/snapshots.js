@@ -20,7 +20,7 @@ export const newVMFields = ({ level = [], nics = [] } = {}) => [
 ];
 
 /** @param {import("./dialog.js").Values} values of newVMFields */
-export const newVM = ({ vm, level, nics }) => ({ name: vm.trim(), level, [nics === "Connected" ? "connected" : "disconnected"]: true });
+export const newVM = ({ vm, level, nics }) => ({ name: vm.trim(), level, connected: nics === "Connected", disconnected: nics !== "Connected" });
 
 /** A name has hyphens for spaces, as on the command line. @param {string} typed */
 const snapshotName = (typed) => typed.trim().replace(/\s+/g, "-");
