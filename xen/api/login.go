@@ -19,6 +19,13 @@ const QuorumHeader = "Holdfast-Quorum"
 // AddressHeader has the IP address and port that the responding member has published, in its answer to WhoAmI.
 const AddressHeader = "Holdfast-Address"
 
+// BrowserKeyHeader has a random text in every request of the console. A session that began with one needs it in addition to its cookie.
+// A WebSocket cannot have headers, and uses the query parameter BrowserKeyParameter.
+const (
+	BrowserKeyHeader    = "Holdfast-Browser-Key"
+	BrowserKeyParameter = "browser-key"
+)
+
 const loginTokenPrefix = "hfu1-"
 
 // LoginToken is what "holdfast invite user" prints, and "holdfast login" redeems.

@@ -55,16 +55,20 @@ func (m *Manager) Bearer(credential string) (*Caller, error) {
 	return m.check(&Caller{credential: digestOf(credential)})
 }
 
-// Session returns the caller who has a session's cookie.
-func (m *Manager) Session(cookie string) (*Caller, error) {
+// Session returns the caller who has a session's cookie, and the browser key with which that session began.
+func (m *Manager) Session(cookie, browserKey string) (*Caller, error) {
 	t := m.State().verify(cookie, kindSession, m.cfg.Clock())
 	if t == nil {
+		return nil, errSession
+	}
+	if t.BrowserKey != nil && !t.BrowserKey.equal(digestOf(browserKey)) {
 		return nil, errSession
 	}
 	return m.check(&Caller{session: t})
 }
 
 // SharedSession is like Session, and also adopts a session of another member. It is for members that take turns at one address.
+// It needs no browser key, because the session is meant for all ports of that address.
 func (m *Manager) SharedSession(cookie string) (*Caller, error) {
 	if m.State().Authority == nil { // that address is served even before the first snapshot
 		_, _ = m.Refresh()

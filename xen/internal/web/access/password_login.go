@@ -16,7 +16,7 @@ import (
 type PasswordLogIn struct {
 	User, Password, Code string
 	NewPassword          string // replaces a first password
-	From                 string // the caller's address
+	From                 Client
 
 	// WrongCodes returns the budget of wrong codes for a user's ID, which changes with the password.
 	WrongCodes func(userID string) *rate.Limiter
@@ -106,7 +106,7 @@ func (m *Manager) checkCode(r PasswordLogIn, u User, a account) (int64, error) {
 	switch {
 	case step == 0:
 		budget.Reserve()
-		m.cfg.Events.Action(u.Name, "", "", "A log-in as %s from %s had the right password, but a wrong code.", u.Name, r.From)
+		m.cfg.Events.Action(u.Name, "", "", "A log-in as %s from %s had the right password, but a wrong code.", u.Name, r.From.Address)
 		return 0, m.errWrongCode(connect.CodeUnauthenticated)
 	case step <= a.Step:
 		return 0, errCodeUsed

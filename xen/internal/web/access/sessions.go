@@ -120,9 +120,14 @@ func (m *Manager) ensureUser(ctx context.Context, s *State, by Author, name stri
 	return id, err
 }
 
-// LogIn exchanges a link's secret for a session's cookie. from is the caller's address. allow may refuse a log-in that
-// would succeed, which leaves the link unspent.
-func (m *Manager) LogIn(secret, from string, allow func(api.Giver) error) (cookie string, c *Caller, err error) {
+// Client is the program that logs in.
+type Client struct {
+	Address    string
+	BrowserKey string // the session will need it with every request; empty: the cookie is enough
+}
+
+// LogIn exchanges a link's secret for a session's cookie. allow may refuse a log-in that would succeed, which leaves the link unspent.
+func (m *Manager) LogIn(secret string, from Client, allow func(api.Giver) error) (cookie string, c *Caller, err error) {
 	s, err := m.Refresh()
 	if err != nil {
 		return "", nil, err
@@ -143,12 +148,16 @@ func (m *Manager) LogIn(secret, from string, allow func(api.Giver) error) (cooki
 }
 
 // beginSession returns the cookie for a ticket that the ledger has admitted. how is for the event, and empty for a link.
-func (m *Manager) beginSession(s *State, t *ticket, how, from string) (cookie string, c *Caller, err error) {
+func (m *Manager) beginSession(s *State, t *ticket, how string, from Client) (cookie string, c *Caller, err error) {
 	t.End = t.SessionEnd
+	if from.BrowserKey != "" {
+		t.BrowserKey = digestOf(from.BrowserKey)
+	}
 	if c, err = m.check(&Caller{session: t}); err != nil {
 		return "", nil, err
 	}
-	m.cfg.Events.Action(c.Name, "", "", "%s logged in to the console of %s as %s%s, from %s.", c.Name, s.Self.Name, c.Granted.Name(), how, from)
+	const text = "%s logged in to the console of %s as %s%s, from %s."
+	m.cfg.Events.Action(c.Name, "", "", text, c.Name, s.Self.Name, c.Granted.Name(), how, from.Address)
 	return t.sign(s.Authority.signingKey, kindSession), c, nil
 }
 
@@ -160,6 +169,7 @@ func (m *Manager) HandOff(c *Caller, to Member) string {
 		return ""
 	}
 	t := *c.session
+	t.BrowserKey = nil // the browser has another key for each member
 	t.Member, t.Nonce, t.Issued = to.ID, newID(), m.cfg.Clock().Add(to.clockAhead).Unix()
 	t.SessionEnd += int64(to.clockAhead / time.Second)
 	t.End = min(m.cfg.Clock().Add(to.clockAhead+handOffTime).Unix(), t.SessionEnd)

@@ -34,6 +34,9 @@ type ticket struct {
 	SessionEnd int64  `json:"x,omitempty"`
 	// Makers are the remote callers through whose links it came about, the first one first. It is valid only while all of them are.
 	Makers []maker `json:"k,omitempty"`
+	// BrowserKey is the digest of the key that has to accompany a cookie; empty: none has to. A browser sends its cookies to every port
+	// of a host, but lets only the console's own origin read that key.
+	BrowserKey digest `json:"b,omitempty"`
 }
 
 // maker is a remote caller who has created a link.

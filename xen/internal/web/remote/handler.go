@@ -43,8 +43,9 @@ type handler struct {
 // call is what the service Access has to know about a remote request.
 type call struct {
 	*handler
-	address string
-	caller  *access.Caller // nil: not logged in
+	address    string
+	browserKey string
+	caller     *access.Caller // nil: not logged in
 }
 
 type callKey struct{}
@@ -60,7 +61,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		defer r.Body.Close()
 	}
 
-	c := &call{handler: h, address: hostOf(r.RemoteAddr)}
+	c := &call{handler: h, address: hostOf(r.RemoteAddr), browserKey: browserKeyOf(r)}
 	least, isRoute := api.LeastRole(r.URL.Path)
 	if h.extra[r.URL.Path] != nil {
 		least, isRoute = api.Viewer, true
@@ -175,8 +176,19 @@ func (c *call) authenticate(r *http.Request) (*access.Caller, error) {
 	case c.plain:
 		return c.cfg.Access.SharedSession(cookie.Value)
 	default:
-		return c.cfg.Access.Session(cookie.Value)
+		return c.cfg.Access.Session(cookie.Value, c.browserKey)
 	}
+}
+
+func browserKeyOf(r *http.Request) string {
+	if api.IsGuestConsole(r.URL.Path) {
+		return r.URL.Query().Get(api.BrowserKeyParameter)
+	}
+	return r.Header.Get(api.BrowserKeyHeader)
+}
+
+func (c *call) client() access.Client {
+	return access.Client{Address: c.address, BrowserKey: c.browserKey}
 }
 
 // cookie returns the session's cookie without a value. Browsers ignore the port, so the name has the member's number.

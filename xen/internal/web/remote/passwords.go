@@ -36,7 +36,7 @@ func (s passwordService) LogIn(ctx context.Context, r *connect.Request[v1.Passwo
 	err := attemptPassword(ctx, func(c *call) error {
 		cookie, caller, err := s.cfg.Access.LogInWithPassword(ctx, access.PasswordLogIn{
 			User: r.Msg.User, Password: r.Msg.Password, Code: r.Msg.Code, NewPassword: r.Msg.NewPassword,
-			From: c.address, WrongCodes: s.limits.wrongCodes.of, Allow: s.allowLogIn,
+			From: c.client(), WrongCodes: s.limits.wrongCodes.of, Allow: s.allowLogIn,
 		})
 		if err != nil {
 			return err

@@ -105,7 +105,7 @@ func errTooManyLogIns(user string) error {
 
 func (s service) LogIn(ctx context.Context, r *connect.Request[v1.LogInRequest]) (response *connect.Response[v1.Session], err error) {
 	err = attempt(ctx, func(c *call) error {
-		value, caller, err := s.cfg.Access.LogIn(r.Msg.Secret, c.address, s.allowLogIn)
+		value, caller, err := s.cfg.Access.LogIn(r.Msg.Secret, c.client(), s.allowLogIn)
 		if err != nil {
 			return err
 		}

@@ -4,7 +4,8 @@
 //
 //   1. "holdfast console" prints a link: https://10.0.0.11:9471/#login=SECRET
 //   2. The page takes SECRET from location.hash, removes it with history.replaceState, and posts it to LogIn. The answer sets an
-//      HttpOnly cookie, which fetch() then sends with every call to the same origin. No other header is needed.
+//      HttpOnly cookie, which fetch() then sends with every call to the same origin. A browser also sends it to the other ports
+//      of that host, so the page adds a random Holdfast-Browser-Key to every request. A session that began with one needs it.
 //   3. Without a secret the page calls WhoAmI. It repeats that call every minute, to keep Session.consoles fresh.
 //   4. Any call may fail with HTTP 401 (code "unauthenticated"): the session has ended, and the message says how to get a new link.
 //      403 ("permission_denied") means that the role is too low, or that a browser may not do that. 429 has a Retry-After header.

@@ -1,6 +1,7 @@
 // Importing a VM: an export is uploaded or named, the host describes it, and a dialog creates the VM from it.
 
 import { call, messageOf } from "../core/api.js";
+import { sessionHeaders } from "../core/browser_key.js";
 import { redraw } from "../core/redraw.js";
 import { bridgeField } from "./bridge_field.js";
 import { amount, controllerField, levelField, systemField } from "./create.js";
@@ -73,7 +74,8 @@ function fail(state, error) {
 export function discard({ source, work }) {
   work.abort();
   if (!source.upload) return;
-  const request = { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify({ id: source.upload }) };
+  const headers = { ...sessionHeaders(), "Content-Type": "application/json" };
+  const request = { method: "POST", headers, body: JSON.stringify({ id: source.upload }) };
   fetch("/holdfast.v1.Exports/End", { ...request, keepalive: true }).catch(() => {}); // it outlives a tab that is closed
 }
 

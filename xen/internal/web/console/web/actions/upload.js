@@ -1,6 +1,7 @@
 // Uploads an ISO image. The pool recognizes a file by its name, size and checksum, so this page stores nothing to resume it.
 
 import { CallError, call, messageOf } from "../core/api.js";
+import { sessionHeaders } from "../core/browser_key.js";
 import { poolTime } from "../core/live.js";
 import { redraw } from "../core/redraw.js";
 
@@ -102,7 +103,7 @@ async function transfer(file, show) {
  * @param {BodyInit} body
  */
 async function sendChunk(id, offset, body) {
-  const options = { method: "POST", body, signal: AbortSignal.timeout(120_000) };
+  const options = { method: "POST", headers: sessionHeaders(), body, signal: AbortSignal.timeout(120_000) };
   const response = await fetch(`/v1/disc?id=${id}&offset=${offset}`, options).catch(() => undefined);
   const next = response?.headers.get("Holdfast-Offset");
   if (next) return Number(next);

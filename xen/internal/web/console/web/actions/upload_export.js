@@ -1,6 +1,7 @@
 // Uploads the files of an export. Several chunks are under way at once, so that a long round trip does not leave the link idle.
 
 import { CallError } from "../core/api.js";
+import { sessionHeaders } from "../core/browser_key.js";
 
 const lanes = 4;
 const largestChunk = 4 * 2 ** 20;
@@ -80,7 +81,7 @@ async function sendChunk(id, { file, offset, end }, signal) {
     .arrayBuffer()
     .catch(() => Promise.reject(new Error(`${file.name} has changed, or cannot be read.`)));
   const query = new URLSearchParams({ id, file: file.name, offset: String(offset) });
-  const options = { method: "POST", body, signal: AbortSignal.any([signal, AbortSignal.timeout(120_000)]) };
+  const options = { method: "POST", headers: sessionHeaders(), body, signal: AbortSignal.any([signal, AbortSignal.timeout(120_000)]) };
   const response = await fetch(`/v1/export?${query}`, options).catch(() => undefined);
   if (response?.status === 204) return;
   const failure = await response?.json().catch(() => undefined);

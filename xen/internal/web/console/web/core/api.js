@@ -1,5 +1,7 @@
 // Calls the API of the member that served the page. The session is a cookie that script cannot read.
 
+import { sessionHeaders } from "./browser_key.js";
+
 /**
  * A message in a request, where every field may be left out.
  * @template T
@@ -61,7 +63,7 @@ export async function post(route, request, timeoutMs = 60_000) {
   try {
     response = await fetch(`/holdfast.v1.${route}`, {
       method: "POST",
-      headers: { "Content-Type": "application/json" },
+      headers: { ...sessionHeaders(), "Content-Type": "application/json" },
       body: JSON.stringify(request),
       signal: AbortSignal.timeout(timeoutMs),
     });

@@ -1,6 +1,7 @@
 // Keeps the WebSocket of a guest's screen or serial console open while its page is shown. xen/api/README.md describes the protocol.
 
 import { messageOf } from "./api.js";
+import { browserKey } from "./browser_key.js";
 import { isStale, live } from "./live.js";
 import { redraw } from "./redraw.js";
 
@@ -49,7 +50,7 @@ export async function keepConnected(element, path, load) {
     report({ host: "" });
   };
   const connect = () => {
-    const own = (socket = new WebSocket(location.origin.replace(/^http/, "ws") + path));
+    const own = (socket = new WebSocket(`${location.origin.replace(/^http/, "ws")}${path}&browser-key=${browserKey()}`));
     own.binaryType = "arraybuffer";
     own.addEventListener("close", () => {
       if (socket !== own) return;
