@@ -47,6 +47,19 @@ func TestTransparentCheckpoints(t *testing.T) {
 	c.end()
 }
 
+// TestTransparentKeepsALateWatchdog: a watchdog that starts after a failover gets Xen's second timer, and has it after the next failover.
+func TestTransparentKeepsALateWatchdog(t *testing.T) {
+	needLab(t)
+	c := newPowerCuts(t, envInt(t, "HOLDFAST_LAB_DEBIAN", 12), transparent)
+	c.awaitMethod()
+	c.start(c.seed)
+	c.cut(1)
+	require.Empty(t, c.ask("watchdog").Failures)
+	c.cut(2)
+	c.checkGuest()
+	c.finish()
+}
+
 // TestTransparentAtLightLoad: a guest that only serves its clients logs nothing during many checkpoints.
 func TestTransparentAtLightLoad(t *testing.T) {
 	needLab(t)

@@ -23,14 +23,14 @@ var kernelRecipe = recipe{
 	Links:    guest.Links,
 	Dirs:     guest.Dirs,
 	Loaded:   []string{"xen-netfront", "xen-blkfront", "e1000", "8139cp", "ata_piix", "ahci", "sd_mod"},
-	Later:    append([]string{"msr"}, guest.Later...),
+	Later:    append([]string{"msr", "xen_wdt"}, guest.Later...),
 }
 
 // kernelRecipeOf adapts kernelRecipe to a suite.
 func kernelRecipeOf(suite string) recipe {
 	r := kernelRecipe
 	if strings.HasSuffix(suite, backports) {
-		r.Later = []string{"msr", "ext4"} // its checksums are built in
+		r.Later = []string{"msr", "xen_wdt", "ext4"} // its checksums are built in
 	}
 	return r
 }

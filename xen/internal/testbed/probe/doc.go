@@ -12,6 +12,7 @@
 //	hold, release  start and stop those of the registers, which take a quarter of each CPU
 //	rewrite        changes every page of the memory's patterns
 //	check          verifies all patterns, and waits until every CPU's timer has fired
+//	watchdog       starts the watchdog, and pings it from then on
 //	compress       is a benchmark, whose Work is bytes of text
 //	flush          is a benchmark, whose Work is flushed writes of 4 KiB
 //

@@ -128,6 +128,8 @@ func (s *Probe) answer(conn io.ReadWriter) {
 			err = s.memory.rewriteAll()
 		case "check":
 			err = s.checkAll()
+		case "watchdog":
+			err = s.startWatchdog()
 		case "compress":
 			work, err = compress()
 		case "flush":
