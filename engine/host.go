@@ -38,6 +38,11 @@ func (h host) Fault(part pool.Part)               { h.fault(part) }
 func (h host) Leased() bool                       { return h.lease.Valid() }
 func (h host) Renewed(id model.NodeID) model.Time { return h.renewals[id] }
 
+func (h host) CaughtUpWith(id model.NodeID) bool {
+	pos, _ := h.log.KnownByEra(id)
+	return h.log.SameEra(pos) && h.log.Applied() >= pos.Index
+}
+
 func (h host) SecondHome(id model.VMID, among model.NodeSet) (model.NodeID, error) {
 	if !among.Has(h.cfg.ID) {
 		return h.pool.ThirdNamed(id, among)

@@ -21,7 +21,7 @@ func (p *place) readRecord() *model.CopyRecord {
 	switch facts.State().Next(runner.OpenRequest(isNew, cfg.InSync.Has(p.m.id))) {
 	case runner.ActionBegin:
 		origin := p.w.nextLife()
-		p.record = &model.CopyRecord{Origin: origin, History: []model.Branch{{Gen: cfg.Gen, ID: origin}}}
+		p.record = &model.CopyRecord{Origin: origin, History: []model.Branch{{Gen: cfg.Gen, ID: origin}}, Progress: model.FirstProgress}
 	case runner.ActionCreate:
 		p.record = &model.CopyRecord{Partial: true}
 	}

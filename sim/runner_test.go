@@ -111,6 +111,9 @@ func TestStaleStreamLeavesTheTwinAlone(t *testing.T) {
 func TestEpochThatLacksAWriteIsNotSealed(t *testing.T) {
 	w, _ := redundantWorld(t)
 	secondary := w.nodes[2].vms[1]
+	// The disk fills up in the middle of an epoch. At its end, the seal would fail before any write is missed.
+	runUntil(t, w, func() bool { return len(secondary.held) == 0 })
+	runUntil(t, w, func() bool { return len(secondary.held) > 0 })
 	w.Disk(2, 1).Full = true
 	runUntil(t, w, func() bool { return secondary.gaps.Cause() != nil })
 	w.Disk(2, 1).Full = false

@@ -52,6 +52,9 @@ func NewTarget(now model.Time, vm model.VMID, cfg Config, life uint64, history, 
 	return &Target{vm: vm, cfg: cfg, life: life, history: history, gen: gen, maker: gen, point: point, pointAt: now}
 }
 
+// Maker returns the generation of the source that made the newest durable point.
+func (t *Target) Maker() model.Gen { return t.maker }
+
 // Point returns the newest durable point and the history that it belongs to; 0 and 0: there is none.
 func (t *Target) Point() (history model.Gen, point model.Epoch) { return t.history, t.point }
 

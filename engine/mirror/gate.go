@@ -37,6 +37,9 @@ var (
 //	copy        b ─ a        copy    b ─ a
 //	        obsolete         kept: both went on alone
 //
+// That needs the source to have followed the branch to its end. It has not if its host was restored from an image, which shows in its
+// progress, or if an operator chose it. Such a choice gives up the copy's writes until then, but none that may have come later.
+//
 // The history has 48 branches, and grows only when a shared branch is continued alone or with another partner, and at the end of a
 // resync. The record also has each copy's last known position, and a full history keeps the branches from there on, so a copy is
 // recognized however long it was away. One whose newest branch was forgotten nevertheless, as by an earlier release, is kept.
@@ -78,14 +81,38 @@ func supersedes(source, target *model.CopyRecord, host model.NodeID) bool {
 	switch {
 	case source.Origin != 0 && target.Origin != 0 && source.Origin != target.Origin:
 		return false
+	case writtenAfterChoice(source, target):
+		return false
 	case slices.Contains(source.History, newest):
-		return true
+		return !isFurtherOn(target, source.EndOf(newest))
 	case target.Foreign: // what follows compares generations, which mean something only within one pool
 		return false
 	case len(source.History) == 0 || len(target.History) == 0 || newest.Gen < source.Since:
 		return true // a release without records took part, so the log's word has to do
 	}
 	return newest.Gen < source.Chosen && source.Over.Has(host)
+}
+
+// isFurtherOn reports whether a copy has acknowledged writes in its newest branch after the point at which another history left that, and
+// nobody has given them up.
+func isFurtherOn(target *model.CopyRecord, end model.Fork) bool {
+	known := end.Progress != 0 && !planted.On(planted.DaemonIgnoresProgress)
+	return known && end.Progress < target.Common && end.ChosenOn == model.NoNode
+}
+
+// writtenAfterChoice reports whether a copy may have got writes after an operator had chosen the source's history in its place.
+// A host with quorum hears of a choice at once, unless that was made after an override.
+func writtenAfterChoice(source, target *model.CopyRecord) bool {
+	newest := target.Newest()
+	shared := slices.Contains(source.History, newest)
+	return slices.ContainsFunc(source.Forks, func(f model.Fork) bool {
+		replacesTarget := f.From == newest.ID || !shared && f.Gen > newest.Gen
+		if f.ChosenOn == model.NoNode || !replacesTarget || planted.On(planted.DaemonIgnoresLateWrites) {
+			return false
+		}
+		overridden := source.Chosen.Era() != newest.Gen.Era()
+		return target.CutOff.Has(f.ChosenOn) || overridden && target.Unheard.Has(f.ChosenOn)
+	})
 }
 
 // Outdated reports whether another copy has gone on from a host's own one, which so lacks acknowledged writes.
@@ -95,15 +122,19 @@ func Outdated(own, other *model.CopyRecord, otherHost model.NodeID) bool {
 
 // MarksSuffice reports whether the write intent of two copies covers all that differs between them in a generation. It need not if the
 // source went on alone under a log that was overridden since: that log may have given it another partner, and it forgot what that one got.
-// A record that is nil or does not reach back to the target's newest branch cannot rule that out.
+// A record that is nil or does not reach back to the target's newest branch cannot rule that out. Nor do the marks suffice for a target
+// from an image, which lacks some progress that it has had in common with the source.
 func MarksSuffice(source, target *model.CopyRecord, gen model.Gen) bool {
 	if source == nil || target == nil {
 		return gen.Era() == 0
 	}
+	mirroredLater := false
 	for _, branch := range source.History {
+		common := source.EndOf(branch).Common
 		if branch == target.Newest() {
-			return true
+			return target.Progress == 0 || target.Progress >= common && !mirroredLater
 		}
+		mirroredLater = mirroredLater || common != 0
 		if branch.Gen.Era() < gen.Era() {
 			return false
 		}

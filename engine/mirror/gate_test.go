@@ -67,6 +67,56 @@ func TestGate(t *testing.T) {
 	assert.ErrorIs(t, Permit{}.Check(), ErrUnproven)
 }
 
+// counted returns a history whose newest branch has some progress.
+func counted(progress, common uint64, gens ...model.Gen) *model.CopyRecord {
+	return with(history(gens...), func(r *model.CopyRecord) { r.Progress, r.Common = progress, common })
+}
+
+func branch(gen model.Gen) model.Branch { return model.Branch{Gen: gen, ID: uint64(gen)} }
+
+// chosenOn returns the record of a copy that an operator has chosen over those of all hosts.
+func chosenOn(host model.NodeID, gen model.Gen, r *model.CopyRecord) *model.CopyRecord {
+	r = r.BranchedByChoice(branch(gen), host)
+	r.Chosen, r.Over = gen, model.Nodes(1, 2, 3)
+	return r
+}
+
+func TestGateKeepsWritesThatTheSourceMissed(t *testing.T) {
+	overridden := model.Gen(6).In(1)
+	unheard := func(r *model.CopyRecord) { r.Unheard = model.Nodes(3) }
+	cutOff := func(r *model.CopyRecord) { r.Unheard, r.CutOff = model.Nodes(3), model.Nodes(3) }
+	for name, c := range map[string]struct {
+		target, source *model.CopyRecord
+		kept           bool
+	}{
+		"a power cut during a count":         {counted(8, 7, 1), counted(7, 7, 1).Branched(branch(3)), false},
+		"the source is from an image":        {counted(8, 8, 1), counted(7, 7, 1), true},
+		"and has gone on since":              {counted(8, 8, 1), counted(7, 7, 1).Branched(branch(3)).Branched(branch(4)), true},
+		"and an operator chose it":           {counted(8, 8, 1), chosenOn(3, 6, counted(7, 7, 1)), false},
+		"and it was reverted later":          {counted(8, 8, 1), chosenOn(3, 6, counted(7, 7, 1).Branched(branch(3))), true},
+		"the source runs an earlier release": {counted(8, 8, 1), history(3, 1), false},
+
+		"written without quorum":        {with(history(1), cutOff), chosenOn(3, 6, history(1)), true},
+		"the same, in its own branch":   {with(history(2, 1), cutOff), chosenOn(3, 6, history(1)), true},
+		"the same, and chosen again":    {with(history(1), cutOff), chosenOn(2, 9, chosenOn(3, 6, history(1))), true},
+		"the same, but a failover":      {with(history(1), cutOff), chosenOn(3, 6, counted(1, 0, 1).Branched(branch(3))), false},
+		"the chosen host was heard":     {with(history(1), cutOff), chosenOn(2, 6, history(1)), false},
+		"written with quorum":           {with(history(2, 1), unheard), chosenOn(3, 6, history(1)), false},
+		"the same, beside an override":  {with(history(1), unheard), chosenOn(3, overridden, history(1)), true},
+		"an override after a power cut": {history(1), chosenOn(3, overridden, history(1)), false},
+	} {
+		_, err := Gate(&model.Proof{Host: 1, Copy: c.target, Source: c.source})
+		assert.Equal(t, c.kept, err != nil, name)
+	}
+}
+
+func TestMarksDoNotSufficeForATargetFromAnImage(t *testing.T) {
+	assert.True(t, MarksSuffice(counted(8, 7, 1).Branched(branch(3)), counted(7, 7, 1), 4), "a power cut during a count")
+	assert.True(t, MarksSuffice(counted(8, 8, 1).Branched(branch(3)), history(1), 4), "the target ran an earlier release")
+	assert.False(t, MarksSuffice(counted(8, 8, 1).Branched(branch(3)), counted(7, 7, 1), 4), "it is from the same branch")
+	assert.False(t, MarksSuffice(counted(2, 2, 2, 1).Branched(branch(3)), counted(7, 7, 1), 4), "it is from an earlier branch")
+}
+
 func TestMarksSuffice(t *testing.T) {
 	overridden := model.Gen(4).In(1)
 	assert.True(t, MarksSuffice(history(3, 1), history(1), 4), "there was no override")

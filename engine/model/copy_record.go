@@ -28,7 +28,7 @@ type CopyRecord struct {
 	Foreign bool `json:"foreign,omitempty"`
 	// Partial says that the copy is no state that the disks ever had: its first copy or a resync is incomplete.
 	Partial bool `json:"partial,omitempty"`
-	// History are the branches, the newest first. The copy has every acknowledged write of all but that one, which may go on.
+	// History are the branches, the newest first. The copy has every acknowledged write of each, up to where it left it; see Forks.
 	// It is empty for a new copy, and for one that a release without records has written to since. Older branches may be left out.
 	History []Branch `json:"history,omitempty"`
 	// Private says that no other copy was given the newest branch, so writing alone needs no new one.
@@ -45,7 +45,20 @@ type CopyRecord struct {
 	// Positions say how far the copies on some hosts are known to have come. They prove nothing: they only choose the branches that a
 	// full History keeps, so that a copy can be recognized however long its host was away.
 	Positions []CopyPosition `json:"positions,omitempty"`
+	// Progress says how far the copy has come in the newest branch. It begins at FirstProgress, and rises while the guest writes.
+	// It is 0 if an earlier release has written the record. Common is the highest that both homes are known to have stored.
+	Progress uint64 `json:"progress,omitempty"`
+	Common   uint64 `json:"common,omitempty"`
+	// Forks say where the history left some of its branches, the newest first.
+	Forks []Fork `json:"forks,omitempty"`
+	// Unheard are the hosts that were silent when this copy was written to, and have not been in touch since. CutOff are those of them
+	// that were silent while this host had no quorum. Both describe this very copy, so they are not passed on.
+	Unheard NodeSet `json:"unheard,omitempty"`
+	CutOff  NodeSet `json:"cutOff,omitempty"`
 }
+
+// FirstProgress is the Progress with which a branch begins.
+const FirstProgress = 1
 
 // Newest returns the newest branch, or the zero Branch.
 func (r *CopyRecord) Newest() Branch {
@@ -64,21 +77,32 @@ func (r *CopyRecord) Rewound() Gen {
 }
 
 // Branched returns the record of the copy when it goes on alone in a new branch.
-func (r CopyRecord) Branched(b Branch) *CopyRecord {
+func (r CopyRecord) Branched(b Branch) *CopyRecord { return r.BranchedByChoice(b, NoNode) }
+
+// BranchedByChoice is Branched for the copy on a host that an operator has chosen, although it may lack acknowledged writes.
+func (r CopyRecord) BranchedByChoice(b Branch, host NodeID) *CopyRecord {
 	if len(r.History) == 0 {
 		r.Since = b.Gen
 	}
+	r.addFork(b.Gen, host)
 	r.History, r.Private = slices.Concat([]Branch{b}, r.History), true
+	r.Progress, r.Common = FirstProgress, 0
 	for len(r.History) > MaxHistory {
-		i := r.leastNeededBranch()
-		r.History = slices.Delete(r.History, i, i+1)
+		r.ForgetBranch()
 	}
 	return &r
 }
 
+// ForgetBranch removes the branch that is least needed from a history that has several.
+func (r *CopyRecord) ForgetBranch() {
+	i := r.leastNeededBranch()
+	r.History = slices.Concat(r.History[:i], r.History[i+1:])
+}
+
 // Encode returns what other members are told of the record. It is a list of base-128 varints: Origin, Partial, Since, Chosen,
-// Over, the number of branches, and each one's Gen and ID. If there are positions, their number follows, and each one's Host and Gen.
-// After a fail-back, that number is always there, and 1 and RewoundBefore follow. Later versions may append more.
+// Over, the number of branches, and each one's Gen and ID. The number of positions follows, and each one's Host and Gen; then 1 and
+// RewoundBefore after a fail-back, or else 0; then Progress, Common, the number of forks, and the fields of each in their order.
+// Earlier releases end after the branches, the positions or RewoundBefore. Later versions may append more.
 func (r *CopyRecord) Encode() []byte {
 	var b []byte
 	partial := uint64(0)
@@ -91,15 +115,23 @@ func (r *CopyRecord) Encode() []byte {
 	for _, branch := range r.History {
 		b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(branch.Gen)), branch.ID)
 	}
-	if len(r.Positions) > 0 || r.FailedBack {
-		b = binary.AppendUvarint(b, uint64(len(r.Positions)))
-	}
+	b = binary.AppendUvarint(b, uint64(len(r.Positions)))
 	for _, p := range r.Positions {
 		b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(p.Host)), uint64(p.Gen))
 	}
 	if r.FailedBack {
 		b = binary.AppendUvarint(b, 1)
 		b = binary.AppendUvarint(b, uint64(r.RewoundBefore))
+	} else {
+		b = binary.AppendUvarint(b, 0)
+	}
+	for _, v := range [...]uint64{r.Progress, r.Common, uint64(len(r.Forks))} {
+		b = binary.AppendUvarint(b, v)
+	}
+	for _, f := range r.Forks {
+		for _, v := range [...]uint64{f.From, uint64(f.Gen), f.Progress, f.Common, uint64(f.ChosenOn)} {
+			b = binary.AppendUvarint(b, v)
+		}
 	}
 	return b
 }
@@ -131,7 +163,16 @@ func ParseCopyRecord(b []byte) *CopyRecord {
 	if r.FailedBack = len(b) > 0 && next() == 1; r.FailedBack {
 		r.RewoundBefore = Gen(next())
 	}
-	if !ok || branches > MaxHistory || positions > maxPositions {
+	var forks uint64
+	if len(b) > 0 {
+		r.Progress, r.Common, forks = next(), next(), next()
+	}
+	for range min(forks, maxForks) {
+		f := Fork{From: next(), Gen: Gen(next()), Progress: next(), Common: next(), ChosenOn: NodeID(next())}
+		ok = ok && f.ChosenOn <= MaxNode
+		r.Forks = append(r.Forks, f)
+	}
+	if !ok || branches > MaxHistory || positions > maxPositions || forks > maxForks {
 		return nil
 	}
 	return r

@@ -46,9 +46,12 @@ func FuzzCopyRecord(f *testing.F) {
 	whole := &CopyRecord{Origin: 1 << 63, Partial: true, Since: 3, Chosen: 9, Over: Nodes(1, 2), History: []Branch{{9, 7}, {3, 1 << 40}}}
 	encoded := whole.Encode()
 	require.Equal(f, whole, ParseCopyRecord(encoded))
-	for cut := range encoded {
+	const appended = 5 // numbers that earlier releases leave out, which are all 0 here
+	for cut := range len(encoded) - appended {
 		require.Nil(f, ParseCopyRecord(encoded[:cut]))
 	}
+	require.Equal(f, whole, ParseCopyRecord(encoded[:len(encoded)-appended]))
+	f.Add(whole.BranchedByChoice(Branch{11, 3}, 2).Encode())
 	f.Add(encoded)
 	f.Add(whole.Positioned(&[MaxNode + 1]Gen{2: 3, 5: 9}).Encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -67,4 +70,15 @@ func TestFailBackIsNoRewind(t *testing.T) {
 		require.Equal(t, r, ParseCopyRecord(r.Encode()))
 		require.EqualValues(t, 5, r.Rewound())
 	}
+}
+
+func TestRecordKeepsTheForkOfAnAbsentCopy(t *testing.T) {
+	left := Branch{Gen: 3, ID: 3}
+	r := (&CopyRecord{}).Branched(Branch{Gen: 1, ID: 1}).Branched(left).Positioned(&[MaxNode + 1]Gen{2: left.Gen})
+	r.Progress, r.Common = 8, 7
+	for gen := Gen(4); gen < 2*MaxHistory; gen++ {
+		r = r.Branched(Branch{Gen: gen, ID: uint64(gen)}).Positioned(&[MaxNode + 1]Gen{1: gen})
+	}
+	require.Len(t, r.Forks, maxForks)
+	require.Equal(t, Fork{From: left.ID, Gen: 4, Progress: 8, Common: 7}, ParseCopyRecord(r.Encode()).EndOf(left))
 }

@@ -267,8 +267,8 @@ const (
 	// EffectRecord: store Copy as the record of this host's open copy of VM → EventRecorded with ID. Only a runner that has given a
 	// record in EventOpened gets it. For such a runner, EffectExtentWrite and EffectRecoveryStore have a Proof, and fail unless
 	// mirror.Gate accepts it.
-	// Performed when the record is durable, or the disk has not answered for the I/O timeout.
-	// If it fails: FlagError, and those two effects fail until a record is stored. After an EventClosed it may get no answer.
+	// Performed when the record is durable, or the disk has not answered for the I/O timeout. With FlagOn, no other effect depends on it.
+	// If it fails: FlagError, and without FlagOn those two effects fail until a record is stored. After an EventClosed it may get no answer.
 	EffectRecord
 	// EffectLease: the output of VM, including what waits, needs no release until Count microseconds after the newest EffectMark was
 	// begun. Node has granted that. The lease must end in time even if the runner does not run. It also ends with Count 0, and with

@@ -27,6 +27,7 @@ const (
 	// VM, Gen (of the instance), Epoch (of the checkpoint held), Flags. FlagLost: the sender's copy has diverged.
 	// FlagOff, only to a home that said so: the VM is off, and its guest has ended. From Protocol9 on, FlagFull: the sender resyncs
 	// the VM, which is off; FlagError: the sender has repeatedly failed to boot the VM, or its toolstack has failed.
+	// While both copies are in sync, Seq is the CopyRecord.Progress that the sender has stored, and ID that of its branch.
 	MsgReport
 
 	// MsgCheckpoint announces a whole checkpoint that travelled with it: VM, Gen,

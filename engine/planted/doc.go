@@ -153,6 +153,10 @@ const (
 	DaemonDropsHints
 	// ResyncForgetsBlock leaves the second block that a copy has missed out of its resync.
 	ResyncForgetsBlock
+	// DaemonIgnoresProgress lets a copy from an image overwrite one that is further on in the same branch.
+	DaemonIgnoresProgress
+	// DaemonIgnoresLateWrites takes an operator's choice of a copy for consent to the loss of writes that another one got afterwards.
+	DaemonIgnoresLateWrites
 	numBugs
 )
 
@@ -171,7 +175,8 @@ func All() []Bug {
 func InDaemon() []Bug {
 	// Released constants keep their values, so the list continues after the bugs of OnXen.
 	bugs := append(span(firstInDaemon, XenLosesAVX), span(DaemonSkipsIdentityCheck, OutputLeaseIgnored)...)
-	return append(bugs, span(OutputLeaseKept+1, ResyncForgetsBlock)...)
+	bugs = append(bugs, span(OutputLeaseKept+1, ResyncForgetsBlock)...)
+	return append(bugs, span(ResyncForgetsBlock+1, numBugs)...)
 }
 
 // OnXen lists every bug that shows only with a real guest. "holdfast qualify" must find them.

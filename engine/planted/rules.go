@@ -90,6 +90,9 @@ var about = [numBugs]struct {
 	DaemonBreaksBeforeMake: {"daemon-breaks-before-make", []string{"R11"}, Resync},
 	DaemonDropsHints:       {"daemon-drops-hints", []string{"R11"}, Resync},
 
+	DaemonIgnoresProgress:   {"daemon-ignores-progress", []string{"R11"}, Resync},
+	DaemonIgnoresLateWrites: {"daemon-ignores-late-writes", []string{"R11"}, Resync},
+
 	XenLosesAVX:  {"xen-loses-avx", []string{"R13"}, Epochs},
 	XenSkipsPage: {"xen-skips-page", []string{"R13"}, Epochs},
 }

@@ -114,6 +114,9 @@ func (v *VM) request(io *model.IO, flags model.Flags) {
 		v.shipping.request(io, flags, v.instance.gen)
 		v.disk.request(io)
 		v.pairing.request(io)
+		if io.Op != model.OpRead {
+			v.countRequest()
+		}
 	case r != nil:
 		r.request(v.now(), io, v.out())
 		due, _ := r.slow(v.now())
@@ -223,6 +226,7 @@ func (v *VM) fromPrimary(m *model.Message) {
 		v.answerBarrier(m)
 	case model.MsgWrite:
 		v.resyncWrites(m.Session)
+		v.disk.record.takesWrite()
 		v.disk.asked(m)
 		v.pairing.poll()
 	case model.MsgCopy:

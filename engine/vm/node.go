@@ -32,6 +32,10 @@ type Node interface {
 	Link(model.NodeID) model.Link
 	// Able returns the members that answer, this one included.
 	Able() model.NodeSet
+	// Decides reports whether this node hears a quorum.
+	Decides() bool
+	// CaughtUpWith reports whether this node has applied all of the log that a member is known to have.
+	CaughtUpWith(model.NodeID) bool
 	// Dazed reports whether this node has just stood still for so long that the pool may have gone on without it.
 	Dazed() bool
 	// NIC reports whether this host's guest network works and is in service.

@@ -28,6 +28,9 @@ func (v *VM) Attest(e *model.Effect) {
 	case v.keepsRecords(m.To) && (m.Kind != model.MsgShipPoint || r.dueAt(m.Epoch)):
 		own := *r.own
 		own.Partial = own.Partial && v.cfg.InSync.Has(v.Self) // else the data comes from the other home
+		if m.Kind != model.MsgResync {
+			own.Common = r.commonForShipping()
+		}
 		m.Data = own.Encode()
 	}
 }
@@ -94,11 +97,21 @@ func (v *VM) admitsStream(m *model.Message) bool {
 		return false
 	case v.disk.record.own == nil:
 		return true
+	case v.opensLate(m):
+		return false
 	case !v.admits(model.ParseCopyRecord(m.Data), m.Gen):
 		return false
 	}
 	v.disk.record.beginStream(m.Session)
 	return true
+}
+
+// opensLate reports whether the recovery copy has had a point from the sender of a MsgShipOpen since that was sent, as its progress shows.
+// A host from an image is behind too, but starts the VM in a new generation.
+func (v *VM) opensLate(m *model.Message) bool {
+	r, source := &v.disk.record, model.ParseCopyRecord(m.Data)
+	behind := source != nil && source.Newest() == r.own.Newest() && source.Progress < r.own.Common
+	return behind && source.Progress != 0 && (m.Session == r.stream || m.Gen <= v.recovery.target.Maker())
 }
 
 // resyncLocal has the primary's own copy, which is open and out of sync, brought up to date from the other home.
@@ -229,6 +242,7 @@ func (v *VM) takeShared(m *model.Message) {
 // recorded takes the answer to an EffectRecord.
 func (v *VM) recorded(ev *model.Event) {
 	d := &v.disk
+	before := d.record.progress.stored
 	if !d.record.stored(ev) {
 		return
 	}
@@ -237,6 +251,8 @@ func (v *VM) recorded(ev *model.Event) {
 		d.refused()
 	} else if d.replica != nil {
 		v.partner.tellSoon()
+	} else if d.record.progress.stored != before && v.mirrorsWrites() {
+		v.report()
 	}
 }
 
@@ -246,7 +262,9 @@ func (v *VM) reviewRecord() {
 	if d.state != open && v.recovery.target == nil {
 		return
 	}
-	if r.update(); r.own == nil || d.lacks || v.HasInstance() || !v.cfg.InSync.Has(v.Self) {
+	r.update()
+	v.reviewProgress()
+	if r.own == nil || d.lacks || v.HasInstance() || !v.cfg.InSync.Has(v.Self) {
 		return
 	}
 	why := ""

@@ -14,6 +14,8 @@ type partner struct {
 	tellAt model.Time // when to tell it again what there is here
 	unable bool       // it was told that this home cannot run the VM for now
 
+	progress branchProgress // what came with the report
+
 	uselessSince model.Time   // since when there is neither a copy in sync nor a session; 0: there is
 	instead      model.NodeID // the host that an operator or a policy wants in its place; NoNode: none
 	governed     bool         // a policy wants it
@@ -47,6 +49,7 @@ func (p *partner) meet(home model.NodeID) {
 func (p *partner) says(m *model.Message) bool {
 	before := p.report
 	p.report = report{life: m.Incarnation, gen: m.Gen, flags: m.Flags, record: string(m.Data), session: m.Session}
+	p.progress = branchProgress{branch: m.ID, count: uint64(m.Seq)}
 	return p.report != before
 }
 

@@ -32,13 +32,15 @@ type record struct {
 	joined uint64       // the session in which the record was shared, or taken
 
 	// A recovery copy takes its source's record with a point.
-	shipped   model.Branch      // at the source: the newest branch that went with one
+	shipped   branchProgress    // at the source: the newest that went with one
 	shippedAt model.Epoch       // and with which
 	stream    uint64            // at the copy: the stream that was admitted; 0: none
 	streamed  *model.CopyRecord // its source's newest record
 	due       bool              // which the copy has yet to take
 
 	positions positions
+	progress  progress
+	wroteAt   model.Time // when the copy last took a write of the guest; 0: not in this life
 }
 
 // read takes the record that an opening has found.
@@ -48,15 +50,20 @@ func (r *record) read(ev *model.Event) {
 	}
 	r.own, r.storing, r.retryAt, r.stream, r.due = ev.Copy, 0, 0, 0, false
 	r.positions.recall(r.own)
+	r.progress.stored = progressOf(r.own)
 	if r.standing.Trust == Unrelated && !r.alone() && !ev.Flags.Has(model.FlagError) {
 		r.store(model.CopyRecord{Partial: r.own.Partial}) // an operator has discarded its history
 	}
 }
 
-func (r *record) store(next model.CopyRecord) {
+// store has the record stored before the VM's later effects are performed. After storeInBackground, they do not wait.
+func (r *record) store(next model.CopyRecord)             { r.storeWith(next, 0) }
+func (r *record) storeInBackground(next model.CopyRecord) { r.storeWith(next, model.FlagOn) }
+
+func (r *record) storeWith(next model.CopyRecord, flags model.Flags) {
 	r.own, r.storing = r.positions.addTo(&next), r.node.Token()
 	e := r.out().Add(model.EffectRecord, r.id)
-	e.ID, e.Copy = r.storing, r.own
+	e.ID, e.Copy, e.Flags = r.storing, r.own, flags
 }
 
 // stored takes the answer to an EffectRecord, and reports whether it is the one that counts.
@@ -70,6 +77,8 @@ func (r *record) stored(ev *model.Event) bool {
 		if !failedBefore && r.alone() {
 			r.notify(model.NoticeDiskFault, r.Self).Detail = "the last copy in sync cannot write its record; until it can, no resync is completed"
 		}
+	} else {
+		r.progress.stored = progressOf(r.own)
 	}
 	return true
 }
@@ -115,6 +124,9 @@ func (r *record) guestWrites(m *mirror.Primary, isOpen bool) {
 	if r.wrote = true; r.own != nil && !r.own.Private && m.Remote() < mirror.Joined {
 		r.goOnAlone(isOpen)
 	}
+	if isOpen {
+		r.takesWrite()
+	}
 }
 
 // goOnAlone comes before writes are acknowledged, or output is released, that the other copy may lack.
@@ -123,17 +135,20 @@ func (r *record) goOnAlone(isOpen bool) {
 		return
 	}
 	if r.owes = !isOpen; isOpen {
-		r.store(r.branched())
+		next, _ := r.noteUnheard(r.branched()) // so that the next write need not wait for another record
+		r.store(next)
 	}
 }
 
-func (r *record) branched() model.CopyRecord {
+func (r *record) branched() model.CopyRecord { return r.branchedByChoice(model.NoNode) }
+
+func (r *record) branchedByChoice(chosenOn model.NodeID) model.CopyRecord {
 	r.wrote, r.owes = false, false
 	own := r.own
 	if r.mayHavePartedEarlier() {
-		own = own.Branched(model.Branch{Gen: own.Newest().Gen, ID: r.node.Session()})
+		own = own.BranchedByChoice(model.Branch{Gen: own.Newest().Gen, ID: r.node.Session()}, chosenOn)
 	}
-	return *own.Branched(model.Branch{Gen: r.cfg.Gen, ID: r.node.Session()})
+	return *own.BranchedByChoice(model.Branch{Gen: r.cfg.Gen, ID: r.node.Session()}, chosenOn)
 }
 
 // mayHavePartedEarlier reports whether the record has yet to allow for an unconfirmed override. If the host was restored from an image,
@@ -191,7 +206,13 @@ func (r *record) update() {
 	case own.Partial && r.cfg.InSync.Has(r.Self) && len(own.History) == 0 && own.Since != 0 && r.chosen == 0:
 		r.store(model.CopyRecord{Since: own.Since}) // a source without records has completed the resync
 	case r.chosen > own.Chosen && !own.Partial:
-		next := r.branched()
+		chosenOn := r.Self
+		if r.failedBack { // it lacks nothing, even if the progress that it was told of is not the last
+			whole := *own
+			whole.Progress = 0
+			r.own, chosenOn = &whole, model.NoNode
+		}
+		next := r.branchedByChoice(chosenOn)
 		next.FailedBack, next.RewoundBefore = r.failedBack, 0
 		if r.failedBack {
 			next.RewoundBefore = own.Rewound()
@@ -207,11 +228,14 @@ func (r *record) update() {
 	case r.hasNewPartner(), r.hasNewRecoveryCopy(), r.mayHavePartedEarlier():
 		r.store(r.branched())
 	case r.retryAt != 0 && r.storing == 0 && r.now() >= r.retryAt:
-		r.store(*own)
+		r.storeInBackground(*own)
 	case r.positions.unstored && inSync && r.durable():
 		r.store(*own)
 	case !own.Partial:
 		r.chosen = 0 // the log was replayed
+	}
+	if inSync && r.durable() && !r.own.Unheard.Empty() {
+		r.forgetHeard()
 	}
 	r.lookAgain(r.retryAt)
 }
@@ -227,7 +251,7 @@ func (r *record) take(source *model.CopyRecord) {
 // dueAt reports whether the announcement of a point has to carry the record. One that was announced before may be sealed without it.
 func (r *record) dueAt(point model.Epoch) bool {
 	r.positions.announce(point, r.own.Newest())
-	if newest := r.own.Newest(); newest != r.shipped {
+	if newest := (branchProgress{r.own.Newest().ID, r.commonForShipping()}); newest != r.shipped {
 		r.shipped, r.shippedAt = newest, point
 	}
 	return point <= r.shippedAt+1
@@ -246,7 +270,9 @@ func (r *record) pointAnnounced(m *model.Message) {
 	if source == nil || m.Session != r.stream || r.streamed == nil {
 		return
 	}
-	if len(r.streamed.History) == 0 && len(source.History) > 0 || slices.Index(source.History, r.streamed.Newest()) > 0 {
+	first := len(r.streamed.History) == 0 && len(source.History) > 0
+	branchesSince := slices.Index(source.History, r.streamed.Newest())
+	if first || branchesSince > 0 || branchesSince == 0 && source.Common > r.streamed.Common {
 		r.streamed, r.due = source, true
 	}
 }

@@ -155,6 +155,7 @@ func (v *VM) giveUp() {
 // fence destroys an instance that the pool went on without, and what it still wanted to say (R2).
 func (v *VM) fence() {
 	v.destroy()
+	v.disk.record.guestFenced()
 	v.notify(model.NoticeFenced, v.Self).Gen = v.instance.gen
 }
 

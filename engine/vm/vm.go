@@ -261,6 +261,14 @@ func (v *VM) tell() {
 	if v.partner.home == model.NoNode {
 		return
 	}
+	v.report()
+	if v.instance.state == running {
+		v.route.ask(v.instance.gen)
+	}
+}
+
+// report sends the other home a MsgReport.
+func (v *VM) report() {
 	var flags model.Flags
 	var epoch model.Epoch
 	if v.instance.state != absent || v.cfg.Shared && !v.storage.settled || v.instance.stopped() || v.bootsHere() {
@@ -285,10 +293,9 @@ func (v *VM) tell() {
 			flags |= model.FlagCannotRun // from the primary it would ask the other home to start the VM
 		}
 	}
-	v.reportRecord(v.partner.tell(flags|v.divergence(), epoch))
-	if v.instance.state == running {
-		v.route.ask(v.instance.gen)
-	}
+	m := v.partner.tell(flags|v.divergence(), epoch)
+	v.reportRecord(m)
+	v.reportProgress(m)
 }
 
 // announceAgain repeats where the VM is. The other host may still have to destroy an instance that the pool went on

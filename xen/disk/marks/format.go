@@ -84,12 +84,19 @@ var table = crc32.MakeTable(crc32.Castagnoli)
 // EncodeHead returns what a file beside a copy begins with: its format, a line that describes the rest, the sum of that, and zeros. The format ends
 // with a number and a line break.
 func EncodeHead(format string, of any) []byte {
+	b := headText(format, of)
+	return append(b, make([]byte, HeadBytes-len(b))...)
+}
+
+// FitsHead reports whether EncodeHead has room for something.
+func FitsHead(format string, of any) bool { return len(headText(format, of)) <= HeadBytes }
+
+func headText(format string, of any) []byte {
 	text, err := json.Marshal(of)
 	if err != nil {
 		panic(err) // it is plain data
 	}
-	b := fmt.Appendf([]byte(format), "%s\n%08x\n", text, crc32.Checksum(text, table))
-	return append(b, make([]byte, HeadBytes-len(b))...)
+	return fmt.Appendf([]byte(format), "%s\n%08x\n", text, crc32.Checksum(text, table))
 }
 
 // DecodeHead reads that. It returns ErrNone for zeros, ErrNewer for a later number, and wraps ErrDamaged.

@@ -254,6 +254,7 @@ func (o *opener) newRecord(f *finding, r *role, first bool) *storedRecord {
 	if first {
 		record.Origin = rand.Uint64() | 1
 		record.History = []model.Branch{{Gen: r.Gen, ID: record.Origin}}
+		record.Progress = model.FirstProgress
 	} else {
 		record.Partial = r.disks[0].Own == "" // on a device only the metadata is lost
 	}

@@ -116,22 +116,35 @@ func (v *Volume) storeRecord(e *model.Effect) {
 		v.env.Later(model.Event{Kind: model.EventRecorded, ID: id, Flags: model.FlagError})
 		return
 	}
-	resume := sync.OnceFunc(v.node.Defer(v.env.ID))
-	stalled := time.AfterFunc(v.node.Settings().Mirror.IOTimeout, func() { v.node.Post(resume) })
-	v.record.pending++
+	inBackground, release := e.Flags.Has(model.FlagOn), func() {}
+	if !inBackground {
+		release = v.awaitRecord()
+	}
 	fence.running.Add(1) // the copy is not closed meanwhile
 	v.recorder.Add(func() {
 		err := v.opener.record.update(record)
 		fence.running.Done()
-		stalled.Stop()
 		v.node.Post(func() {
 			v.env.Failed("store the record of the copy", err)
-			v.record.pending--
-			v.record.err = err
-			resume()
+			if err == nil || !inBackground {
+				v.record.err = err
+			}
+			release()
 			v.env.Step(model.Event{Kind: model.EventRecorded, ID: id, Flags: errorFlags(err)})
 		})
 	})
+}
+
+// awaitRecord holds back the VM's effects until release is called, or the disk has not answered in time.
+func (v *Volume) awaitRecord() (release func()) {
+	resume := sync.OnceFunc(v.node.Defer(v.env.ID))
+	stalled := time.AfterFunc(v.node.Settings().Mirror.IOTimeout, func() { v.node.Post(resume) })
+	v.record.pending++
+	return func() {
+		stalled.Stop()
+		v.record.pending--
+		resume()
+	}
 }
 
 // Contents says what a host's copy holds. Members send it to each other.

@@ -72,6 +72,9 @@ func readRecord(p disk.Place) (newest *storedRecord, err error) {
 func (r *storedRecord) write(p disk.Place) error {
 	next := *r
 	next.Serial++
+	for !marks.FitsHead(recordFormat, next) {
+		next.ForgetBranch() // only with nearly everything at its limit
+	}
 	d, err := devicesOf(p).Create(filepath.Join(p.Folder, recordFile), recordSlots*marks.HeadBytes)
 	if err != nil {
 		return fmt.Errorf("write the copy's record: %w", err)
