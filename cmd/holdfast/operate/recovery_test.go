@@ -105,7 +105,7 @@ func testSiteLoss(t *testing.T, witnessLost bool) {
 	out, _, _ = holdfast(t, s.C.Socket, "status")
 	require.Contains(t, out, "holdfast fail-back db")
 	s.writes(s.C, "D", 10)
-	require.Contains(t, succeeds(t, s.C, "fail-back", "db", "--when-ready"), "db runs on a again. No write was lost.")
+	require.Contains(t, succeeds(t, s.C, "fail-back", "db", "--when-ready"), "db runs on a again. It has all that it wrote at the recovery site.")
 	s.serves(s.A, blocks{"D": 10, "C": 40, "B": 50, "A": diskBlocks - 100})
 	require.NotContains(t, s.A.Host.Config("db"), "br1")
 	require.Equal(t, map[string]string{"xenbr0": "br1"}, awaitRecovery(s.A, v1.Recovery_ON_TARGET).Bridges)

@@ -241,5 +241,5 @@ func failedBack(s *v1.StatusResponse, v *v1.VM) *v1.Operation {
 	case v.Recovery.GetFailedOver():
 		return superseded(fmt.Sprintf("%s has failed over to %s again.", v.Name, v.RunsOn))
 	}
-	return succeeded(fmt.Sprintf("%s runs on %s again. No write was lost.", v.Name, v.RunsOn))
+	return succeeded(fmt.Sprintf("%s runs on %s again. It has all that it wrote at the recovery site.", v.Name, v.RunsOn))
 }

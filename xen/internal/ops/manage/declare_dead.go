@@ -46,7 +46,8 @@ func (m *lastResortCommands) planDeclareDead(r request, survey *overrides.Survey
 	p.action = "declare " + p.member + " dead"
 	p.result = p.member + " is declared dead: this member continues without quorum until the others are back."
 	var text strings.Builder
-	fmt.Fprintf(&text, "Only you can know whether %s is off. If it is still running, whatever its clients do from now on is LOST.\n", p.member)
+	fmt.Fprintf(&text, "Only you can know whether %s is off. If it is still running, a VM can run twice. "+
+		"The writes of one side are then LOST when you choose the other.\n", p.member)
 	if unnamed := dead.Without(p.order.Node); !unnamed.Empty() {
 		also := fmt.Sprintf("%s also treats %s as dead.", self, events.List(names.MemberNames(unnamed)))
 		p.result += " " + also

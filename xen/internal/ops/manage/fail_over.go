@@ -30,8 +30,8 @@ func (m *recoveryCommands) planFailOver(r request) (*plan, error) {
 		p.result += fmt.Sprintf(" It has all writes until %s.", api.Time(state.CompleteUntil.AsTime()))
 	}
 	p.consequence = fmt.Sprintf("%s\n%s will boot on %s from that copy. The writes that it lacks are LOST.\n%s"+
-		"Only you can know whether %s is off. If it is still running, whatever its clients do from now on is LOST too.",
-		point, p.vm, on, m.failOverDoubts(c), primary)
+		"Only you can know whether %s is off. If it is still running, %s then runs twice, and you must later give up one of its copies.",
+		point, p.vm, on, m.failOverDoubts(c), primary, p.vm)
 	p.explain = func(code model.Code, _ string) error { return m.explainFailOver(p, c, code, point) }
 	// A dry run of the engine's order checks this only on the host of the copy.
 	if r.DryRun && state.State == v1.Recovery_FIRST_COPY {
@@ -109,7 +109,7 @@ func (m *recoveryCommands) planFailBack(r request) (*plan, error) {
 		return nil, refuse(model.CodeUnavailable, fmt.Sprintf("%s could not boot %s: %s.", to, p.vm, why), api.Command("status", p.vm))
 	}
 	p.action = fmt.Sprintf("return %s to %s, which reboots it", p.vm, to)
-	p.result = fmt.Sprintf("%s is starting on %s. No write was lost.", p.vm, to)
+	p.result = fmt.Sprintf("%s is starting on %s. It has all that it wrote at the recovery site.", p.vm, to)
 	p.explain = func(code model.Code, why string) error { return m.explainFailBack(p, c, code, why) }
 	state := m.cfg.Status.Recovery(c).State
 	// The old host is still away, or so lately back that its first copy has not begun.
@@ -129,6 +129,9 @@ func (m *recoveryCommands) explainFailBack(p *plan, c *pool.Config, code model.C
 		return nil
 	case !m.heard().Has(c.Recovery):
 		return refuse(code, fmt.Sprintf("%s is to return to %s, which is unreachable.", p.vm, to), retry)
+	case m.cfg.Status.DivergedOn(c.VM).Has(c.Recovery):
+		return refuse(code, fmt.Sprintf("The copy of %s on %s is kept, because it has writes that the VM lacks. Decide about it first.", p.vm, to),
+			api.Command("status", p.vm))
 	case percent != nil:
 		return refuse(code, fmt.Sprintf("%s still lacks %d %% of %s.", to, 100-*percent, p.vm), retry)
 	}
