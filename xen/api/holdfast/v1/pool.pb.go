@@ -3801,7 +3801,7 @@ type DoRequest_MoveCopy struct {
 
 type DoRequest_DeclareDead struct {
 	// Let the responding member continue without quorum, because the operator knows that the named member is off. If it is
-	// still running, everything that its clients do from now on is lost. A dry run shows the effect on each VM.
+	// still running, its VMs can run twice, which is a split brain. A dry run shows the effect on each VM.
 	DeclareDead *AboutMember `protobuf:"bytes,20,opt,name=declare_dead,json=declareDead,proto3,oneof"`
 }
 
