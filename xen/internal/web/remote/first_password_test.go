@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -38,10 +39,14 @@ func TestFirstPasswordHasToBeReplaced(t *testing.T) {
 		r := p.tryPassword(p.B, "admin", firstPassword, "")
 		require.Contains(t, r.body, "newPasswordRequired")
 		require.Empty(t, r.Cookies())
+		list, err := local(p.B).ListUsers(t.Context(), connect.NewRequest(&v1.ListUsersRequest{}))
+		require.NoError(t, err)
+		isMarked := func(u *v1.User) bool { return u.Name == "admin" && u.NewPasswordRequired }
+		require.True(t, slices.ContainsFunc(list.Msg.Users, isMarked))
 
 		require.Contains(t, p.replaceFirstPassword("", firstPassword).body, "must differ")
 		require.Contains(t, p.replaceFirstPassword("", "short").body, "10 to 256 characters")
-		_, err := localPasswords(p.W).Set(t.Context(), connect.NewRequest(&v1.SetPasswordRequest{User: "admin", Password: firstPassword}))
+		_, err = localPasswords(p.W).Set(t.Context(), connect.NewRequest(&v1.SetPasswordRequest{User: "admin", Password: firstPassword}))
 		require.ErrorContains(t, err, "must differ")
 
 		cookies := p.replaceFirstPassword("", secondPassword).Cookies()
