@@ -346,7 +346,7 @@ func (p *parts) openDisruptions(cfg *Config) {
 	})
 	p.power = power.New(power.Config{
 		Node: p.node, Events: p.events, Cluster: p.cluster, Guests: p.guests, Inventory: p.inventory, Placement: p.placement,
-		Activity: p.activity, Boot: cfg.Boot, PowerOff: cfg.PowerOff,
+		Activity: p.activity, Boot: cfg.Boot, State: cfg.State, PowerOff: cfg.PowerOff,
 	})
 	p.drill = drill.New(drill.Config{
 		Node: p.node, Events: p.events, Cluster: p.cluster, Guests: p.guests, Upgrade: p.upgrade, Inventory: p.inventory,
@@ -355,7 +355,7 @@ func (p *parts) openDisruptions(cfg *Config) {
 	})
 	p.machines = machines.New(machines.Config{
 		Node: p.node, Events: p.events, Cluster: p.cluster, Upgrade: p.upgrade, Discs: p.discs, Operations: p.operations, Status: p.status.Status,
-		Unmanaged: p.drill.UnmanagedOn, Helper: cfg.Helper, Boot: cfg.Boot, State: cfg.State,
+		Unmanaged: p.drill.UnmanagedOn, Helper: cfg.Helper, Boot: cfg.Boot, State: cfg.State, Reboot: p.power.Reboot,
 		Do: func(ctx context.Context, giver api.Giver, r *v1.DoRequest) (*v1.DoResponse, error) {
 			return p.manager.Do(ctx, giver, r)
 		},

@@ -130,6 +130,7 @@ var writers = map[string]map[string]int{
 		"xen/internal/core/events/file.go":        4,
 		"xen/internal/core/node/incarnation.go":   1,
 		"xen/internal/observe/notify/file.go":     1,
+		"xen/internal/ops/power/cycle.go":         1,
 		"xen/internal/ops/qualify/files.go":       2,
 		"xen/internal/ops/qualify/flush.go":       1,
 		"xen/internal/ops/qualify/image.go":       3,

@@ -360,3 +360,29 @@ func TestHostWithTheUPSGoesLast(t *testing.T) {
 		s.awaitPowerOff(90*time.Second, s.A) // but b cannot hold it up for ever
 	})
 }
+
+func TestOrderedRebootDoesNotEndAPowerDown(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		s, accepted := startSite(t), make(chan struct{})
+		s.B.Stop()
+		s.B.Helper = daemontest.NewFakeHelper("b", func() { close(accepted) }).Serve
+		s.B.Start()
+		s.awaitRedundancy()
+		time.Sleep(settleTime)
+		s.must("host", "reboot", "b", "--when-ready", "--no-wait")
+		<-accepted
+		s.beginSlowly()
+		s.B.PowerOff()
+		s.boot(s.B)
+		time.Sleep(20 * time.Second)
+		require.Equal(t, v1.PowerDownState_STOPPING_VMS, s.W.Status().PowerDown.GetPhase())
+
+		s.A.Host.Fail(inmemory.Ending, 0)
+		s.awaitPowerOff(5*time.Minute, s.A, s.B)
+		s.boot(s.A, s.B)
+		s.A.Await(func(status *v1.StatusResponse) bool {
+			return status.Majority && status.PowerDown == nil && find(status, "web").State == v1.VM_REDUNDANT
+		})
+		require.NotContains(t, s.must("events"), "as in a power cut")
+	})
+}

@@ -51,6 +51,8 @@ type Config struct {
 	Do     func(context.Context, api.Giver, *v1.DoRequest) (*v1.DoResponse, error)
 	// Unmanaged returns the guests of a host that are not the pool's.
 	Unmanaged func(context.Context, model.NodeID) ([]string, error)
+	// Reboot is power.Controller.Reboot.
+	Reboot func(reboot func() error) error
 
 	// These are as in daemon.Config. Restart also prepares the daemon for its end.
 	Helper      api.Helper

@@ -460,12 +460,14 @@ func (s *Service) leave(ctx context.Context, r *record, self string) error {
 		s.cfg.Restart()
 		return nil
 	}
-	// The shutdown may end the helper before it has answered.
-	_, err := s.call(ctx, rebootJob(false))
-	if errors.As(err, new(jobError)) || errors.Is(err, api.ErrNoHelper) {
-		return fail(err)
-	}
-	return nil
+	return s.cfg.Reboot(func() error {
+		// The shutdown may end the helper before it has answered.
+		_, err := s.call(ctx, rebootJob(false))
+		if errors.As(err, new(jobError)) || errors.Is(err, api.ErrNoHelper) {
+			return fail(err)
+		}
+		return nil
+	})
 }
 
 // rejoin gives a host its VMs back only when it has shown that it is healthy.

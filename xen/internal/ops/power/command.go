@@ -231,7 +231,7 @@ func (c *Controller) PoweredOff() model.NodeSet {
 	if r.Phase == none || slices.ContainsFunc(n.VMs(), func(v pool.Config) bool { return !v.Off }) {
 		return 0
 	}
-	if boot, went := r.Boots[n.Self()]; went && boot != c.cfg.Boot && n.Uptime() > returnTime {
+	if boot, went := r.Boots[n.Self()]; went && boot != c.cycle.id && n.Uptime() > returnTime {
 		return 0 // the power is back, so the others are overdue
 	}
 	return r.hosts(n.Members().Hosts)

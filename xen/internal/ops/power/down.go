@@ -97,7 +97,8 @@ func (c *Controller) stepDown(ctx context.Context, r *record) error {
 		w.endedAt = time.Now()
 	} else if _, goes := r.Boots[n.Self()]; goes && (d.settled && s.quiet() || time.Since(w.endedAt) >= grace) {
 		w.readyAt = cmp.Or(w.readyAt, time.Now())
-		if !d.waits || time.Since(w.readyAt) >= lastHostWait {
+		itsTurn := !d.waits || time.Since(w.readyAt) >= lastHostWait
+		if itsTurn && !c.cycle.rebooting() { // a host that is rebooting powers off when it is back
 			c.powerOff(ctx, r)
 		}
 	}
@@ -115,7 +116,7 @@ func (c *Controller) othersRun(r *record) bool {
 	return false
 }
 
-// hasBooted reports whether a host that was to power off has booted since. It has power, then.
+// hasBooted reports whether a host that was to power off has booted since, other than by an order of the pool. It has power, then.
 func (s *survey) hasBooted(r *record) bool {
 	for id, boot := range r.Boots {
 		if now := s.reports[id]; now != nil && now.Boot != boot {

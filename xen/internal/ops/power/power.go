@@ -5,7 +5,7 @@
 //	                    │ VMs are switched off in reverse start order     │ after all hosts are back,
 //	                    ▼ and each host then powers itself off            ▼ VMs are switched on
 //
-// The phase is a document in the pool's log, with the VMs to start again and the boots that are to end. There is no coordinator
+// The phase is a document in the pool's log, with the VMs to start again and the power cycles that are to end. There is no coordinator
 // that could be lost: each host reads the document and takes its own next step. A VM is in the document before it is switched off, so
 // it comes back wherever the power-down is interrupted. Hosts go only when no VM is on, so nothing migrates or fails over.
 //
@@ -41,15 +41,16 @@ type Config struct {
 	Placement *placement.Controller
 	Activity  *activity.Tracker
 
-	// Boot and PowerOff are as in daemon.Config.
-	Boot     string
-	PowerOff func() error
+	// These are as in daemon.Config.
+	Boot, State string
+	PowerOff    func() error
 }
 
 // Controller is one member's part in a power-down.
 type Controller struct {
-	cfg  Config
-	node *node.Node
+	cfg   Config
+	node  *node.Node
+	cycle *powerCycle
 
 	leaving atomic.Bool  // this host is powering off
 	begun   atomic.Int64 // the time of the last record that Begin has stored, in Unix nanoseconds
@@ -85,6 +86,10 @@ const (
 // New returns a Controller, and registers it with the cluster.
 func New(cfg Config) *Controller {
 	c := &Controller{cfg: cfg, node: cfg.Node}
+	var err error
+	if c.cycle, err = openCycle(cfg.State, cfg.Boot); err != nil {
+		cfg.Node.Log().Warn("cannot tell whether the pool has rebooted this host", "error", err)
+	}
 	cluster.Handle(cfg.Cluster, methodReport, c.answerReport)
 	return c
 }
@@ -120,14 +125,14 @@ func (c *Controller) Run() {
 
 // report is what only a host itself knows.
 type report struct {
-	Boot        string `json:"boot"`
+	Boot        string `json:"boot"` // the first one of its power cycle
 	CanPowerOff bool   `json:"canPowerOff,omitempty"`
 	// Copying says that it still sends the last writes of a VM to another copy.
 	Copying bool `json:"copying,omitempty"`
 }
 
 func (c *Controller) answerReport(context.Context, model.NodeID, *struct{}) (*report, error) {
-	n, r := c.node, &report{Boot: c.cfg.Boot, CanPowerOff: c.cfg.PowerOff != nil}
+	n, r := c.node, &report{Boot: c.cycle.id, CanPowerOff: c.cfg.PowerOff != nil}
 	return r, n.Do(func() {
 		heard, _ := n.Reach()
 		for _, v := range n.VMs() {

@@ -32,7 +32,7 @@ type record struct {
 	Author string    `json:"author,omitempty"`
 	// Seconds is how long each guest may take to shut down; nil: the default of stop.
 	Seconds *uint32 `json:"seconds,omitempty"`
-	// Boots has the hosts that power off, each with the boot that is to end. In the phase up, the VMs wait for these hosts.
+	// Boots has the hosts that power off, each with the power cycle that is to end. In the phase up, the VMs wait for these hosts.
 	Boots map[model.NodeID]string `json:"boots,omitempty"`
 	// Last is the host that was given the command most recently. It waits for the others, because its halt may switch their UPS off.
 	Last model.NodeID `json:"last,omitempty"`
