@@ -80,8 +80,8 @@ type Timing struct {
 	// RepairEvery is the pause between attempts to mend something: open a failed
 	// disk, begin a resync, start an instance. Default 500 ms.
 	RepairEvery time.Duration
-	// ShutdownAfter is how long the guest of a VM that is switched off may take to end by itself. Default 1 min. Short: guests are
-	// ended that were about to save their work.
+	// ShutdownAfter is how long a guest that was asked to shut down may take, unless an EventShutdownTime says otherwise. Default 0:
+	// no limit. Otherwise guests are ended that may have been about to save their work.
 	ShutdownAfter time.Duration
 	// MTBF is the mean time between failures below which a component is taken out of service: five faults in
 	// less than four times MTBF. It stays out until an operator clears it. Default 5 s; 0: never.
@@ -114,7 +114,7 @@ func DefaultTiming() Timing {
 		Heartbeat: 100 * time.Millisecond, SuspectAfter: 400 * time.Millisecond,
 		PromoteWait: 200 * time.Millisecond, ColdStartAfter: 5 * time.Second,
 		ProposeEvery: 150 * time.Millisecond, ReportEvery: time.Second,
-		RepairEvery: 500 * time.Millisecond, HangAfter: 5 * time.Second, ShutdownAfter: time.Minute, MTBF: 5 * time.Second,
+		RepairEvery: 500 * time.Millisecond, HangAfter: 5 * time.Second, MTBF: 5 * time.Second,
 		RehomeAfter: 5 * time.Minute, MendAfter: 30 * time.Second, VoterLostAfter: time.Minute, Far: 10,
 	}
 }
@@ -149,8 +149,8 @@ func (c *Config) Validate() error {
 		return fmt.Errorf("%w: ProposeEvery %v, ReportEvery %v and RepairEvery %v must be positive", ErrConfig, t.ProposeEvery, t.ReportEvery, t.RepairEvery)
 	case t.MTBF < 0:
 		return fmt.Errorf("%w: MTBF is %v; it must not be negative", ErrConfig, t.MTBF)
-	case t.HangAfter <= 0 || t.ShutdownAfter <= 0:
-		return fmt.Errorf("%w: HangAfter %v and ShutdownAfter %v must be positive", ErrConfig, t.HangAfter, t.ShutdownAfter)
+	case t.HangAfter <= 0 || t.ShutdownAfter < 0:
+		return fmt.Errorf("%w: HangAfter %v must be positive, and ShutdownAfter %v not negative", ErrConfig, t.HangAfter, t.ShutdownAfter)
 	case t.RehomeAfter <= 0 || t.VoterLostAfter <= 0 || t.MendAfter <= 0:
 		return fmt.Errorf("%w: RehomeAfter %v, VoterLostAfter %v and MendAfter %v must be positive", ErrConfig, t.RehomeAfter, t.VoterLostAfter, t.MendAfter)
 	case t.Far < 1 || t.Far > maxFar:

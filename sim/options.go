@@ -93,7 +93,9 @@ const (
 // DefaultTiming returns the settings that apply where a scenario tunes nothing.
 func DefaultTiming() Timing {
 	p := engine.DefaultPair()
-	return Timing{Engine: engine.DefaultTiming(), Epoch: p.Epoch, EpochMax: p.EpochMax, AckTimeout: p.AckTimeout, IOTimeout: 500 * time.Millisecond, Compare: mirror.Week, Lease: lease.Default()}
+	timing := engine.DefaultTiming()
+	timing.ShutdownAfter = time.Minute // a script has no operator who would power off a guest that hangs
+	return Timing{Engine: timing, Epoch: p.Epoch, EpochMax: p.EpochMax, AckTimeout: p.AckTimeout, IOTimeout: 500 * time.Millisecond, Compare: mirror.Week, Lease: lease.Default()}
 }
 
 // member returns the number of the named member, or NoNode.

@@ -45,7 +45,7 @@ type instance struct {
 
 	silentSince model.Time // since when the guest has not responded; Never: it does
 
-	offBy   model.Time // when a guest that was asked to power itself off is ended; 0: it was not asked
+	offBy   model.Time // when a guest that was asked to power itself off is ended, which may be Never; 0: it was not asked
 	leaving bool       // it is asked to for a planned move, and the VM is booted again
 	reboots bool       // its guest rebooted itself, and the log has not agreed yet that it boots
 	wentOff bool       // its guest powered itself off, and the log has not agreed yet
@@ -125,7 +125,10 @@ func (i *instance) shutDown() bool {
 	case !i.cfg.Off && !i.leaving:
 		return i.offBy != 0 || i.stoppedEarlier
 	case i.offBy == 0 || i.cfg.Off && i.leaving:
-		i.offBy = i.now().Add(i.Timing.ShutdownAfter)
+		i.offBy = model.Never
+		if limit := i.Timing.ShutdownAfter; limit > 0 {
+			i.offBy = i.now().Add(limit)
+		}
 		e := i.out().Add(model.EffectShutdown, i.id)
 		if e.Gen, i.leaving = i.gen, !i.cfg.Off; i.leaving {
 			e.Flags = model.FlagOn

@@ -204,6 +204,8 @@ func (p *parts) openGuests(cfg *Config) {
 		Described:       func() bool { return p.inventory.Described() },
 		ShortOfMemory:   func() bool { return p.inventory.ShortOfMemory() },
 		ShutdownTimeout: func(vm model.VMID) time.Duration { return p.placement.ShutdownTimeout(vm) },
+		PowerDownLimit:  func(vm model.VMID) (time.Duration, bool) { return p.power.ShutdownLimit(vm) },
+		EndsWithHost:    func(vm model.VMID) bool { return p.manager.EndsWithHost(vm) },
 		ResetIfSilent: func(vm model.VMID) time.Duration {
 			return p.placement.Policies().VM(p.node.DefinedName(vm)).ResetIfSilent
 		},

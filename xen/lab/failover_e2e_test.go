@@ -95,7 +95,7 @@ func TestCheckpointsOfEachGuestType(t *testing.T) {
 		l.await("b", "/init client "+(&lab.Guest{Number: number}).Address()+" 8")
 		l.await("a", "holdfast status "+g.name)
 		if g.name == "pvh" {
-			l.ok("exec", "a", "holdfast stop pvh")
+			l.ok("exec", "a", "holdfast stop pvh --timeout 1m")
 		}
 	}
 	l.await("a", "holdfast status")

@@ -88,6 +88,6 @@ func TestSharedStorageAfterWatchdogReset(t *testing.T) {
 
 	l.ok("fault", "heal-all")
 	l.await("a", "holdfast events | grep 'went down while its watchdog was running'")
-	l.ok("exec", "b", "holdfast stop db && holdfast forget db --confirm db && sleep 40")
+	l.ok("exec", "b", "holdfast stop db --timeout 1m && holdfast forget db --confirm db && sleep 40")
 	require.Zero(t, status(t, l.run).Hosts[1].Resets, "the watchdog stops with the last such VM")
 }

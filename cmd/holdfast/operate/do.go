@@ -82,6 +82,8 @@ func (o *ordering) give(ctx context.Context, r *v1.DoRequest) (*v1.DoResponse, e
 		r.WithinSeconds = uint32(max(1, o.within/time.Second-1)) // so that the answer comes in time
 	}
 	client, said := o.client(), ""
+	ctx, observe, stop := o.watchShutdown(ctx)
+	defer stop()
 	r.OrderId = rand.Text()
 	r.RetryId = o.retryID
 	if o.whenReady && !o.dryRun {
@@ -101,7 +103,14 @@ func (o *ordering) give(ctx context.Context, r *v1.DoRequest) (*v1.DoResponse, e
 			return nil, o.interrupted(ctx, err, code, stands)
 		}
 		a := answer.Msg
+		observe(a.Code)
 		switch {
+		case a.Code == codeShutdownOverdue:
+			if a.Text != said {
+				said = a.Text
+				fmt.Fprintln(o.Err, said)
+			}
+			continue
 		case a.State == v1.DoResponse_ACCEPTED && !o.noWait && (a.Code == "" || o.whenReady):
 			hasProgress := r.GetStart() != nil || r.GetReboot() != nil || r.GetMigrate() != nil || r.GetFailBack() != nil || r.GetConfigure().GetRestart()
 			copiesDisks := r.GetTakeSnapshot() != nil || r.GetRevertSnapshot() != nil || r.GetCloneVm() != nil ||
@@ -205,6 +214,8 @@ func (o *ordering) interrupted(ctx context.Context, err error, code int, stands 
 	switch {
 	case context.Cause(ctx) == errLate:
 		return &Exit{exitUnfinished, "not finished within " + o.within.String() + "; " + stands}
+	case context.Cause(ctx) == errShutdownOverdue:
+		return &Exit{exitUnfinished, errShutdownOverdue.Error() + "; the pool keeps waiting for it, see \"holdfast status\""}
 	case ctx.Err() != nil:
 		return &Exit{exitInterrupted, "interrupted; " + stands}
 	}

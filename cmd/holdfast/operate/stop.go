@@ -17,10 +17,14 @@ func stopCommand(t Terminal) *cobra.Command {
 	var timeout time.Duration
 	cmd := &cobra.Command{
 		Use: "stop VM", Short: "Shut a VM down and keep it off",
-		Long: `Asks the guest to shut down, and waits until it is off. A guest that takes longer than --timeout is powered off, as in
-a power cut, and the output says so. The VM stays off, also across reboots, until "holdfast start". Its copies are kept.
-While the guest shuts down, another stop with --timeout replaces the time that is left.`,
-		Example: "  holdfast stop db\n  holdfast stop db --timeout 15m",
+		Long: `Asks the guest to shut down, and waits until it is off. The VM stays off, also across reboots, until "holdfast start".
+Its copies are kept. The guest may take as long as it needs. Only with --timeout, or its setting shutdown-timeout, is it
+powered off, as in a power cut, and the output then says so. While the guest shuts down, another stop with --timeout
+replaces the time that is left.
+
+After three minutes without such a limit, or 21 for Windows, the command exits with 3 unless it has --within. The pool
+keeps waiting.`,
+		Example: "  holdfast stop db\n  holdfast stop db --timeout 15m\n  holdfast stop db --timeout 0",
 		Args:    names(1, "the name of one VM"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			r := &v1.DoRequest{Order: &v1.DoRequest_Stop{Stop: &v1.AboutVM{Vm: args[0]}}}
@@ -32,7 +36,7 @@ While the guest shuts down, another stop with --timeout replaces the time that i
 		},
 	}
 	o.flags(cmd)
-	cmd.Flags().DurationVar(&timeout, "timeout", 0, "how long the guest may take to shut down before it is powered off; 0 powers it off at once (default: its shutdown-timeout)")
+	cmd.Flags().DurationVar(&timeout, "timeout", 0, "how long the guest may take to shut down before it is powered off; 0 powers it off at once (default: its shutdown-timeout, or no limit)")
 	return cmd
 }
 

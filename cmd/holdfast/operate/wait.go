@@ -67,6 +67,8 @@ func exitCodeOf(r *v1.DoRequest, op *v1.Operation) (code int, final bool) {
 // follow shows the progress of a command's operation, and each of its to-dos once. It returns nil if there is nothing to wait for.
 func (o *ordering) follow(ctx context.Context, r *v1.DoRequest, answer *v1.DoResponse) (*v1.Operation, error) {
 	progress, told := statusLine{Terminal: o.Terminal}, map[string]bool{"": true}
+	ctx, observe, stop := o.watchShutdown(ctx)
+	defer stop()
 	for op, err := range api.Follow(ctx, o.client(), r, answer) {
 		if err != nil {
 			return nil, o.stopWaiting(ctx, err, progress)
@@ -75,6 +77,7 @@ func (o *ordering) follow(ctx context.Context, r *v1.DoRequest, answer *v1.DoRes
 			progress.clear()
 			return op, nil
 		}
+		observe(op.Code)
 		for todo := range strings.SplitSeq(op.Warning, "\n") {
 			if !told[todo] {
 				told[todo] = true

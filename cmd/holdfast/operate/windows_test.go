@@ -1,6 +1,7 @@
 package operate
 
 import (
+	"io"
 	"math"
 	"os"
 	"path/filepath"
@@ -142,16 +143,17 @@ func TestWindowsHasTimeForItsUpdates(t *testing.T) {
 		p.B.ShutDown = func() error { return nil }
 		p.B.Start()
 		runningGuest(p, "db")
-		require.Contains(t, succeeds(t, p.W, "stop", "db", "--dry-run"), "more than 20 min")
+		require.NotContains(t, succeeds(t, p.W, "stop", "db", "--dry-run"), "powered off")
 		succeeds(t, p.W, "set", "db", "shutdown-timeout=3h")
 		require.Contains(t, succeeds(t, p.W, "stop", "db", "--dry-run"), "more than 3 h")
 		require.Contains(t, succeeds(t, p.W, "power-down", "--except", "a", "--dry-run"), "within about 15m")
 		succeeds(t, p.W, "set", "db", "shutdown-timeout=default")
 
-		p.A.Host.Fail(guests.Ending, 16) // it is asked every 5 s
+		p.A.Host.Fail(guests.Ending, 200) // it is asked every 5 s
 		began := time.Now()
-		succeeds(t, p.W, "stop", "db")
-		require.Greater(t, time.Since(began), time.Minute)
+		said, code := run(t.Context(), io.Discard, p.W.Socket, "stop", "db")
+		require.Zero(t, code, said)
+		require.Greater(t, time.Since(began), 15*time.Minute)
 		require.False(t, find(p.W.Status(), "db").ForcedOff)
 
 		succeeds(t, p.W, "start", "db")

@@ -139,7 +139,8 @@ func (d *holdfast) Protect(ctx context.Context, p *Pool) error {
 		}
 	}
 	p.Say("the second host gets its copy")
-	_, err = p.Shell(ctx, p.Home, fmt.Sprintf("holdfast protect %s %s", p.Guest.Name, p.Level))
+	// As in the simulator, a script has no operator who would power off a guest that does not shut down.
+	_, err = p.Shell(ctx, p.Home, fmt.Sprintf("holdfast protect %s %s && holdfast set %[1]s shutdown-timeout=1m", p.Guest.Name, p.Level))
 	return err
 }
 

@@ -72,9 +72,9 @@ var Table = []Setting{
 	{Name: "snapshot-expiry", Scope: Group | VM, Type: duration("10s", "3650d").orOff(), Default: "off",
 		Help: "How long a new snapshot is kept before it is deleted automatically. A change does not affect existing snapshots, " +
 			"and only an admin may shorten it."},
-	{Name: "shutdown-timeout", Scope: Group | VM, Type: duration("1s", "24h"), Default: "1m",
-		Help: "How long the guest may take to shut down before it is powered off, when it is stopped or cannot migrate live. Unless " +
-			"this is set, Windows gets 20m, but not in a power-down. That, and the reboot of its host, allow at most 15m."},
+	{Name: "shutdown-timeout", Scope: Group | VM, Type: duration("1s", "24h"),
+		Help: "How long the guest may take to shut down before it is powered off. Unless this is set, there is no limit. A " +
+			"power-down and its host's shutdown then allow 1m, the latter 15m for Windows, and neither ever allows more than 15m."},
 	{Name: "reset-if-silent", Scope: Group | VM, Type: duration("1m", "24h").orOff(), Default: "off",
 		Help: "How long a guest agent that has answered before may be silent, before its guest is reset as in a power cut."},
 

@@ -143,6 +143,8 @@ var (
 
 	GuestSilent = alarm("guest-silent", Warning, "A guest agent has stopped answering, so its guest may hang.",
 		"The guest agent of {vm} is no longer silent on {member}.").alerting()
+	ShutdownOverdue = alarm("shutdown-overdue", Warning, "A guest that was asked to shut down has not done so, and has no deadline.",
+		"The shutdown of {vm} on {member} is no longer overdue.").alerting()
 )
 
 // Overridden is reported by package overrides.
@@ -157,7 +159,7 @@ var (
 	ResetSilent        = define("reset-silent", Warning, "{vm} was reset, because its guest agent had not answered for {duration}. Check the guest's log.").alertingEachTime()
 	NotFrozen          = define("not-frozen", Warning, "The file systems of {vm} could not be frozen for a snapshot, backup or clone, which is therefore as after a power failure: {reason}.")
 	RestartInterrupted = define("restart-interrupted", Warning, "The restart of {vm} was interrupted. {outcome}")
-	ForcedOff          = define("forced-off", Warning, "{vm} had not shut down after {duration} and was powered off, as in a power cut. Check its file systems. To allow more time, set its shutdown-timeout.")
+	ForcedOff          = define("forced-off", Warning, "{vm} had not shut down after {duration} and was powered off, as in a power cut. Check its file systems.")
 	ForcedOffLate      = variant("forced-off", Warning, "{vm} had yet to finish an earlier shutdown and was powered off, as in a power cut. Check its file systems.")
 	StartWaits         = define("start-waits", Normal, "{vm} waits for {others}, as the start order demands.")
 	StartTimeout       = define("start-timeout", Warning, "{vm} no longer waits for {other}, which has not booted within {duration}. Check {other}, and whether {vm} works without it.")

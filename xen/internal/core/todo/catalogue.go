@@ -62,6 +62,7 @@ var (
 	UnmanagedDevice  = define("UNMANAGED_DEVICE", "A device was attached to {vm} on {member} outside Holdfast.")
 	Asleep           = define("ASLEEP", "The guest of {vm} has suspended itself to RAM on {member}.")
 	GuestSilent      = define("GUEST_SILENT", "The guest agent of {vm} has stopped answering on {member}.")
+	ShutdownOverdue  = define("SHUTDOWN_OVERDUE", "The guest of {vm} on {member} has not shut down, and has no deadline. The command powers it off.").resolvedBy("stop {vm} --timeout 0")
 	HostCache        = define("HOST_CACHE", "Writes to the emulated disks of {vm} complete in the page cache of {member}.")
 	NameUnusable     = define("NAME_UNUSABLE", "Xen cannot boot {vm} under its name. Restore a backup under another one.").resolvedBy("backup {vm} FILE")
 	Duplicate        = define("DUPLICATE", "{vm} has the name or a device of another VM. Stop it first.").resolvedBy("forget {vm} --force")

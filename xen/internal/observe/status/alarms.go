@@ -32,6 +32,7 @@ var alarmKinds = map[*events.Kind]func(*Reporter, *pool.Config, model.NodeSet) s
 	events.Asleep:          (*Reporter).describeSleep,
 	events.GuestSilent:     (*Reporter).describeSilence,
 	events.HostCache:       (*Reporter).describeHostCache,
+	events.ShutdownOverdue: (*Reporter).describeOverdueShutdown,
 }
 
 // hostAlarms is the document in which a member publishes its alarms, by the codes of their events. The VMs of each are sorted.
@@ -118,6 +119,7 @@ func (r *Reporter) alarmsOf(host model.NodeID) hostAlarms {
 		raise(events.Asleep, r.cfg.Inventory.Asleep(c.VM))
 		raise(events.GuestSilent, r.agentIsSilent(c.VM))
 		raise(events.HostCache, r.cachesWrites(c.VM))
+		raise(events.ShutdownOverdue, r.shutdownIsOverdue(c.VM))
 		raise(events.SplitBrain, n.Diverged(c.VM).Has(host))
 		raise(events.BootFailed, n.Unbootable(c.VM))
 		raise(events.StaleCopy, n.OnlyCopyStale(c.VM))

@@ -195,4 +195,5 @@ func (w *view) addAlarms(s *v1.StatusResponse) {
 	w.addSplitBrains(s)
 	w.addSleepingGuests(s)
 	w.addSilentGuests(s)
+	w.addOverdueShutdowns(s)
 }

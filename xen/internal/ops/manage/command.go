@@ -227,6 +227,9 @@ func (m *runner) execute(ctx context.Context, r request, c command) (*v1.DoRespo
 		case <-op.done:
 			return op.answer, nil
 		case <-time.After(progressInterval):
+			if overdue, _ := inLoop(m.node, func() *v1.DoResponse { return m.overdueAnswer(op) }); overdue != nil {
+				return overdue, nil
+			}
 			local, _ := inLoop(m.node, op.runProgress) // if the daemon ends, so does ctx
 			if text := cmp.Or(local, m.moveProgress(ctx, r)); text != "" {
 				return op.label(accepted(text)), nil

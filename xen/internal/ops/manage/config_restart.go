@@ -12,6 +12,7 @@ import (
 	"holdfast/engine/pool"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/ops/replace"
 	"holdfast/xen/internal/pool/activity"
 	"holdfast/xen/internal/vm/guest"
@@ -154,7 +155,7 @@ func (m *powerCommands) confirmRestart(p *plan, mayWait bool) error {
 		return errors.New("its hosts are not ready for the changes")
 	}
 	if primary, _ := m.cfg.Inventory.Home(&c, c.Primary); primary.Forced {
-		p.warning += " " + p.vm + " did not shut down in time and was powered off."
+		p.warning += events.ForcedOffNote([]string{p.vm})
 	}
 	p.order.Expect = cmp.Or(p.order.Expect, c.Gen)
 	return nil

@@ -99,6 +99,7 @@ func (f *follower) prune() bool {
 // look updates all records. An effect is judged only by reports that were asked for after its decision. The error is node.ErrStopping.
 func (f *follower) look(ctx context.Context) error {
 	var answered []*effect
+	var evacuations []*shutdownWait
 	var quorum bool
 	var evacuated model.NodeSet
 	if err := f.node.Do(func() {
@@ -106,6 +107,9 @@ func (f *follower) look(ctx context.Context) error {
 		for _, op := range f.operations {
 			if op.effect != nil {
 				answered = append(answered, op.effect)
+			}
+			if !op.shutdowns.hosts.Empty() {
+				evacuations = append(evacuations, &op.shutdowns)
 			}
 			if op.effect != nil && op.effect.order.Kind == model.OrderMaintain {
 				evacuated = evacuated.With(op.effect.order.Node)
@@ -124,13 +128,16 @@ func (f *follower) look(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	for _, w := range evacuations { // at each look, because the host may be gone when the operation ends
+		f.noteForcedOff(ctx, w, w.hosts)
+	}
 	return f.node.Do(func() {
 		for _, op := range f.operations {
 			switch {
 			case op.answer == nil:
-				op.record.Report(f.progressBeforeAnswer(status, op.plan))
+				op.record.Report(f.withShutdowns(f.progressBeforeAnswer(status, op.plan), &op.shutdowns, status))
 			case slices.Contains(answered, op.effect):
-				op.record.Report(f.judge(status, op.effect))
+				op.record.Report(f.withShutdowns(f.judge(status, op.effect), &op.shutdowns, status))
 			}
 		}
 	})

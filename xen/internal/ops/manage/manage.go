@@ -144,6 +144,7 @@ func New(cfg Config) *Manager {
 	cluster.Handle(cfg.Cluster, methodReleased, m.forget.answerReleased)
 	cluster.Handle(cfg.Cluster, methodDelete, m.forget.answerDelete)
 	cluster.HandleStream(cfg.Cluster, streamBackup, m.backups.serveBackup)
+	cluster.Handle(cfg.Cluster, methodForcedOff, m.runner.answerForcedOff)
 	cluster.Handle(cfg.Cluster, methodJudge, m.runner.answerJudge)
 	cluster.Handle(cfg.Cluster, methodCheckGrowth, m.grow.answerCheckGrowth)
 	cluster.Handle(cfg.Cluster, methodHasDomain, m.protect.answerHasDomain)

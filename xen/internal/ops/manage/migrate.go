@@ -10,6 +10,7 @@ import (
 	"holdfast/engine/pool"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/vm/guest"
 	"holdfast/xen/internal/vm/guestconfig"
 )
 
@@ -164,5 +165,9 @@ func (m *core) discImpact(c *pool.Config, host string) string {
 
 // shutdownImpact says what follows from a shutdown for a move.
 func (m *core) shutdownImpact(c *pool.Config) string {
-	return fmt.Sprintf("Its clients lose their connections, and it is powered off if the shutdown takes more than %s.", describeLimit(m.defaultShutdownTime(c.VM)))
+	limit := m.defaultShutdownTime(c.VM)
+	if limit == guest.NoShutdownLimit {
+		return "Its clients lose their connections."
+	}
+	return fmt.Sprintf("Its clients lose their connections, and it is powered off if the shutdown takes more than %s.", describeLimit(limit))
 }

@@ -43,6 +43,8 @@ type operation struct {
 	effect *effect            // what the record waits for after the answer; nil: nothing
 	failed bool               // it has begun, and certainly will not have its effect
 
+	shutdowns shutdownWait
+
 	begun  chan struct{} // closed when the plan's begin is over, or the command was answered before it
 	done   chan struct{} // closed when there is an answer
 	answer *v1.DoResponse
@@ -77,6 +79,7 @@ func (m *runner) start(r request, planner planner) *operation {
 		m.operations = slices.Delete(m.operations, 0, max(0, len(m.operations)-maxOperations))
 		op.record = m.recordFor(r, op.plan)
 		op.plan.record, op.plan.percent = op.record, new(atomic.Pointer[uint32])
+		op.shutdowns = m.shutdownWaitOf(r.DoRequest, op.plan)
 		m.follower.add(op)
 		m.supersede(op)
 		return op
@@ -157,7 +160,7 @@ func (m *runner) submit(op *operation) {
 			op.failed = n.Code == model.CodeFailed
 			m.conclude(op, m.answerOf(m.explain(p, n.Code, n.Detail)))
 		default:
-			m.conclude(op, p.answer(v1.DoResponse_DONE, p.result))
+			m.concludeAfterShutdown(op, p.answer(v1.DoResponse_DONE, p.result))
 		}
 	})
 }
@@ -187,7 +190,7 @@ func (m *runner) run(op *operation) {
 				op.record.Fail(answer.Text)
 			}
 		}
-		m.conclude(op, answer)
+		m.concludeAfterShutdown(op, answer)
 	})
 }
 
@@ -210,7 +213,7 @@ func (m *runner) followUp(op *operation) {
 			op.failed = errors.As(err, new(definiteError)) || errors.As(err, new(replace.Definite))
 			answer = incomplete(p, events.Sentence(m.node, err.Error()))
 		}
-		m.conclude(op, answer)
+		m.concludeAfterShutdown(op, answer)
 	})
 }
 
@@ -281,6 +284,7 @@ func (m *runner) plan(r request, planner planner) (*plan, error) {
 	if !c.allows(r) { // adminIf may depend on the pool, which can change during an inspection
 		return m.deny(r)
 	}
+	m.reverter.expectShutdown(r)
 	p, err := planner(r)
 	if err = m.checkOverlap(r, p, err); err == nil && c.confirm != nil {
 		err = c.confirm(r, p)

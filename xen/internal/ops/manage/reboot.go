@@ -10,6 +10,7 @@ import (
 	"holdfast/xen/api"
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/base/capability"
+	"holdfast/xen/internal/pool/activity"
 	"holdfast/xen/internal/vm/guest"
 )
 
@@ -68,13 +69,17 @@ func (m *powerCommands) planReboot(name string, domain hypervisor.Domain, hard b
 		return nil, err
 	}
 	id := p.order.VM
+	cutsShutdownShort := hard && m.shutsDownToBoot(id)
 	switch c := m.node.Pool().VM(id); {
-	case c.Off:
+	case c.Off && !cutsShutdownShort:
 		return nil, m.explain(p, model.CodeOff, "")
 	case !m.node.Decides(): // it could not be booted again
 		return nil, m.explain(p, model.CodeNoMajority, "")
 	case domain == nil || c.Primary != m.node.Self():
 		return nil, m.explain(p, model.CodeNotHere, "")
+	}
+	if cutsShutdownShort {
+		return m.planPowerOff(p, domain), nil
 	}
 	p.local, p.action, p.result = true, "reboot "+name, name+" has rebooted."
 	p.impact = name + " shuts down and boots again. Its clients lose it meanwhile."
@@ -95,6 +100,51 @@ func (m *powerCommands) planReboot(name string, domain hypervisor.Domain, hard b
 		}
 	}
 	return p, nil
+}
+
+// hostOfReboot returns the host of a VM's guest, which a VM that is off for a restart may still have.
+func (m *core) hostOfReboot(r request) string {
+	c := m.node.Pool().VM(m.node.FindVM(r.GetReboot().GetVm()))
+	if _, restarts := guest.PendingRestart(m.node, c.VM); restarts && r.GetReboot().GetHard() {
+		return m.node.MemberName(c.Primary)
+	}
+	return m.hostOfRunning(r)
+}
+
+func (m *core) formOfReboot(r request) activity.Command {
+	return formIf(r.GetReboot().GetHard() && m.shutsDownToBoot(m.node.FindVM(r.GetReboot().GetVm())), activity.PowerOff)
+}
+
+// shutsDownToBoot reports whether a guest of this host is shutting down for a move or a restart.
+func (m *core) shutsDownToBoot(id model.VMID) bool {
+	_, restarts := guest.PendingRestart(m.node, id)
+	v := m.cfg.Guests.Find(id)
+	return v != nil && v.ShuttingDown() && (restarts || !m.node.Pool().VM(id).Off)
+}
+
+// planPowerOff completes the plan of a reset for such a guest. The boot is left to the work that has asked it to shut down.
+func (m *powerCommands) planPowerOff(p *plan, domain hypervisor.Domain) *plan {
+	p.local, p.action = true, "power "+p.vm+" off"
+	p.result = p.vm + " is powered off, and the operation that has waited for its shutdown continues."
+	p.impact = p.vm + " is powered off before it has shut down, as in a power cut. The operation that waits for that then boots it again."
+	p.prepare = func(ctx context.Context) error {
+		for ctx.Err() == nil {
+			exists, err := inLoop(m.node, func() bool {
+				v := m.cfg.Guests.Find(p.order.VM)
+				if v == nil || v.State().Domain != domain {
+					return false
+				}
+				v.CutShutdownShort()
+				return true
+			})
+			if err != nil || !exists {
+				return err
+			}
+			m.node.Sleep(hostPoll)
+		}
+		return context.Cause(ctx)
+	}
+	return p
 }
 
 // reset resets a guest, unless another one has taken its place.

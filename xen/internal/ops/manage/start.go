@@ -64,6 +64,9 @@ func (m *powerCommands) planStart(r request) (*plan, error) {
 	}
 	homes := c.Homes & m.heard() // one that is down checks its copy when it returns
 	p.prepare = func(ctx context.Context) error {
+		if err := m.awaitShutdown(ctx, &c); err != nil { // the order would power off a guest that is still shutting down
+			return err
+		}
 		m.awaitChecks(ctx, &c, homes)
 		refusal, err := inLoop(m.node, func() error { // the checks may have taken long
 			return cmp.Or(refusalOf(m.cfg.Activity.Check(activity.Request{Command: "start", VM: c.VM})), m.checkStart(&c))

@@ -28,8 +28,15 @@ func (m *powerCommands) planStop(r request) (*plan, error) {
 	// A new document ends a restart. A revert may still put one into the log before its cancellation arrives.
 	mayRestart := m.cfg.Activity.Ask(activity.Request{Command: "stop", VM: c.VM}).Verdict == activity.Cancel
 	var stored guest.ShutdownTime
-	if n.Read(key, &stored); stored.Seconds == nil && r.ShutdownSeconds == nil && !mayRestart {
-		return p, nil
+	n.Read(key, &stored)
+	if r.ShutdownSeconds == nil && !mayRestart {
+		switch {
+		case stored.Seconds == nil:
+			return p, nil
+		case c.Off: // the stored time belongs to the present stop, and must not apply to a guest that was started meanwhile
+			p.order.Expect = c.Gen
+			return p, nil
+		}
 	}
 	writeTime := func() model.Order {
 		return n.Write(key, guest.ShutdownTime{Seconds: r.ShutdownSeconds, Gen: n.Pool().VM(c.VM).Gen})
@@ -52,7 +59,7 @@ func (m *powerCommands) planStop(r request) (*plan, error) {
 	return p, m.precheck(p)
 }
 
-// shutdownTime returns how long a command allows a guest to shut down.
+// shutdownTime returns how long a command allows a guest to shut down, which may be guest.NoShutdownLimit.
 func (m *core) shutdownTime(r request, id model.VMID) time.Duration {
 	if r.ShutdownSeconds != nil {
 		return time.Duration(*r.ShutdownSeconds) * time.Second
@@ -61,13 +68,16 @@ func (m *core) shutdownTime(r request, id model.VMID) time.Duration {
 }
 
 func (m *core) defaultShutdownTime(id model.VMID) time.Duration {
-	return cmp.Or(m.cfg.Placement.ShutdownTimeout(id), m.node.Settings().Timing.ShutdownAfter)
+	return cmp.Or(m.cfg.Placement.ShutdownTimeout(id), guest.NoShutdownLimit)
 }
 
 // describeShutdown returns a sentence about a guest that has some time to shut down.
 func describeShutdown(vm string, limit time.Duration) string {
-	if limit == 0 {
+	switch limit {
+	case 0:
 		return vm + " is powered off without a shutdown."
+	case guest.NoShutdownLimit:
+		return vm + " shuts down."
 	}
 	return fmt.Sprintf("%s shuts down, and is powered off if that takes more than %s.", vm, describeLimit(limit))
 }

@@ -36,7 +36,7 @@ func (m *Manager) table() map[string]command {
 
 		// Running VMs.
 		"start":   {role: api.Operator, inspect: m.power.inspectStart, impact: m.power.startImpact},
-		"reboot":  {role: api.Operator, forward: m.hostOfRunning, inspect: m.power.inspectReboot},
+		"reboot":  {role: api.Operator, forward: m.hostOfReboot, form: m.formOfReboot, inspect: m.power.inspectReboot},
 		"stop":    {role: api.Operator, plan: m.power.planStop, impact: m.power.stopImpact},
 		"migrate": {role: api.Operator, inspect: m.moves.inspectMigrate, impact: m.moves.migrateImpact},
 		"move_copy": {

@@ -40,6 +40,20 @@ func (m *reverter) untilBoot() (u untilBoot) {
 	return u
 }
 
+// EndsWithHost is guest.Config.EndsWithHost. It is for the loop.
+func (m *Manager) EndsWithHost(vm model.VMID) bool {
+	u := m.reverter.untilBoot()
+	return u.Boot == m.cfg.Boot && (u.Resume || slices.Contains(u.Start, vm))
+}
+
+// expectShutdown gives this host's guests their deadline if a request says that it is about to shut down. It does so even if the request
+// is then refused, as without quorum, or because the host is in maintenance already.
+func (m *reverter) expectShutdown(r request) {
+	if r.UntilBoot && !r.DryRun && r.GetMaintain().GetMember() == m.node.SelfName() {
+		m.cfg.Guests.ExpectShutdown()
+	}
+}
+
 // revertAfterBoot has a plan's order be reverted when this machine has booted.
 func (m *reverter) revertAfterBoot(p *plan) error {
 	order := p.order
@@ -115,6 +129,7 @@ func (m *reverter) notice(n *model.Notice) {
 		}
 	case model.NoticeResumed:
 		m.cfg.Guests.SetDeparting(false)
+		m.cfg.Guests.CancelShutdown()
 		if m.untilBoot().Resume { // there is no maintenance left to end; if this fails, afterBoot notices that
 			go func() { _ = m.changeUntilBoot(m.node.Context(), func(u *untilBoot) { u.Resume = false }) }()
 		}

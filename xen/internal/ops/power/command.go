@@ -31,7 +31,7 @@ const storeTimeout = 15 * time.Second
 type Request struct {
 	Author  string
 	Except  model.NodeSet // hosts that stay on
-	Seconds *uint32       // for each guest's shutdown; nil: the default of stop
+	Seconds *uint32       // for each guest's shutdown; nil: its shutdown-timeout, or a minute
 }
 
 // Preview says what a command does. Each of its warnings follows a space.

@@ -211,15 +211,8 @@ func (c *Controller) stopOne(ctx context.Context, r *record, vm model.VMID) erro
 		if now := c.record(); now.Phase != down || n.Pool().VM(vm).Off {
 			return
 		}
-		seconds := r.Seconds
-		if c.cfg.Placement.ShutdownTimeout(vm) != c.cfg.Placement.ShutdownTimeoutOnBattery(vm) {
-			seconds = new(uint32(c.shutdownTime(r, vm) / time.Second))
-		}
-		var stored guest.ShutdownTime
-		if n.Read(guest.ShutdownTimeKey(vm), &stored); stored.Seconds != nil || seconds != nil {
-			orders = append(orders, n.Write(guest.ShutdownTimeKey(vm), guest.ShutdownTime{Seconds: seconds, Gen: n.Pool().VM(vm).Gen}))
-		}
-		orders = append(orders, model.Order{Kind: model.OrderStop, VM: vm})
+		allowed := guest.ShutdownTime{Seconds: new(uint32(c.shutdownTime(r, vm) / time.Second)), Gen: n.Pool().VM(vm).Gen}
+		orders = []model.Order{n.Write(guest.ShutdownTimeKey(vm), allowed), {Kind: model.OrderStop, VM: vm}}
 	}); err != nil || orders == nil {
 		return err
 	}
@@ -231,6 +224,9 @@ func (c *Controller) stopOne(ctx context.Context, r *record, vm model.VMID) erro
 	// The log may have decided the order after the end of the power-down, which then found the VM on.
 	var late bool
 	if err := n.Do(func() { late = c.record().Phase != down }); err != nil || !late {
+		return err
+	}
+	if err := c.cfg.Inventory.AwaitSettled(ctx, vm); err != nil { // a start would power the guest off
 		return err
 	}
 	return n.Commit(ctx, model.Order{Kind: model.OrderStart, VM: vm})

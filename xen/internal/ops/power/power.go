@@ -117,7 +117,8 @@ func (c *Controller) Run() {
 		case r.Phase == up:
 			err = c.stepUp(n.Context(), &r)
 		}
-		if err != nil && !errors.Is(err, errSuperseded) && n.Context().Err() == nil {
+		expected := errors.Is(err, errSuperseded) || errors.Is(err, errShuttingDown)
+		if err != nil && !expected && n.Context().Err() == nil {
 			n.Log().Warn("a step of the power-down has failed, and is repeated", "error", err)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/internal/core/node"
+	"holdfast/xen/internal/vm/guest"
 )
 
 var recordKey = model.DocumentKey{Number: node.DocumentPowerDown}
@@ -30,7 +31,7 @@ type record struct {
 	Phase  phase     `json:"phase,omitempty"`
 	Time   time.Time `json:"time,omitzero"` // of the command; it also tells one power-down from the next
 	Author string    `json:"author,omitempty"`
-	// Seconds is how long each guest may take to shut down; nil: the default of stop.
+	// Seconds is how long each guest may take to shut down; nil: see shutdownTime.
 	Seconds *uint32 `json:"seconds,omitempty"`
 	// Boots has the hosts that power off, each with the power cycle that is to end. In the phase up, the VMs wait for these hosts.
 	Boots map[model.NodeID]string `json:"boots,omitempty"`
@@ -109,5 +110,13 @@ func (c *Controller) shutdownTime(r *record, vm model.VMID) time.Duration {
 	if r.Seconds != nil {
 		return time.Duration(*r.Seconds) * time.Second
 	}
-	return cmp.Or(c.cfg.Placement.ShutdownTimeoutOnBattery(vm), c.node.Settings().Timing.ShutdownAfter)
+	// Only the operator knows how long a battery lasts, so Windows gets no more than other guests.
+	return min(cmp.Or(c.cfg.Placement.ShutdownTimeout(vm), guest.UrgentShutdown), guest.LongestUrgentShutdown)
+}
+
+// ShutdownLimit is guest.Config.PowerDownLimit. It also ends a shutdown that began before the power-down. A guest that is shutting down
+// for a move has time until its turn. It is for the loop.
+func (c *Controller) ShutdownLimit(vm model.VMID) (limit time.Duration, applies bool) {
+	r := c.record()
+	return c.shutdownTime(&r, vm), r.Phase == down && c.node.Pool().VM(vm).Off
 }

@@ -54,18 +54,24 @@ func (c *Controller) missing(r *record) model.NodeSet {
 	return r.hosts(c.node.Members().Hosts) &^ heard
 }
 
+var errShuttingDown = errors.New("a guest is still shutting down")
+
 // start switches a VM on as it was: changes of its configuration stay pending. An error means that it is worth another try.
 func (c *Controller) start(ctx context.Context, r *record, vm model.VMID) error {
 	n := c.node
 	var name string
-	var wanted bool
+	var wanted, shuttingDown bool
 	if err := n.Do(func() {
 		now, v := c.record(), n.Pool().VM(vm)
 		// A restore or keep-copy starts the VM itself when it is complete.
 		startsLater := c.cfg.Activity.Check(activity.Request{Command: "start", VM: vm}) != nil
 		name, wanted = n.VMName(vm), now.is(r) && slices.Contains(now.VMs, vm) && v.Off && !startsLater
+		shuttingDown = c.running(&v)
 	}); err != nil || !wanted {
 		return err
+	}
+	if shuttingDown { // a start would power it off
+		return errShuttingDown
 	}
 	answer, err := n.Ask(ctx, model.Order{Kind: model.OrderStart, VM: vm})
 	if err != nil || answer.Kind == model.NoticeDone {

@@ -20,7 +20,7 @@ type Job struct {
 	// Record must have begun in the phase activity.Staging.
 	Record *operations.Record
 
-	// Shutdown is how long the guest may take to shut down. With MustBeOff, the job fails instead of stopping one.
+	// Shutdown is how long the guest may take to shut down, or guest.NoShutdownLimit. With MustBeOff, the job fails instead of stopping one.
 	Shutdown  time.Duration
 	MustBeOff bool
 

@@ -28,6 +28,8 @@ type Command string
 const (
 	// Restart is configure with a restart.
 	Restart Command = "restart"
+	// PowerOff is reboot with hard for a guest that is shutting down for other work, which then boots it again.
+	PowerOff Command = "power_off"
 	// BootNewVM is any command that adds a VM to the pool and boots it.
 	BootNewVM Command = "boot_new_vm"
 	// ClonePresent is clone_vm of a VM's present disks.
@@ -105,6 +107,7 @@ var table = map[Command]row{
 	"reboot":    needsGuest,
 	"migrate":   {refuse: brieflyOff | Maintenance | Leaving},
 	"move_copy": {refuse: replacing},
+	PowerOff:    never, // it is the way on for work whose guest does not shut down
 
 	// Changing VMs.
 	"show_config": never,

@@ -105,7 +105,7 @@ func (inv *Inventory) AwaitSettled(ctx context.Context, id model.VMID) error {
 		switch {
 		case settled:
 			return ctx.Err()
-		case states[c.Primary].Guest: // the time that stop allows bounds this
+		case states[c.Primary].Guest: // it may take as long as it needs
 			guestSeen = time.Now()
 			inv.node.Sleep(shutdownPoll)
 		default:

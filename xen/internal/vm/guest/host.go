@@ -56,8 +56,12 @@ type Config struct {
 	Described func() bool
 	// ShortOfMemory reports whether this host could not boot all the VMs for which it stands by.
 	ShortOfMemory func() bool
-	// ShutdownTimeout returns how long a guest may take to shut down, or 0 for the engine's default.
+	// ShutdownTimeout returns how long a guest may take to shut down, or 0 if it has no such limit.
 	ShutdownTimeout func(model.VMID) time.Duration
+	// PowerDownLimit reports whether a power-down waits for a guest's shutdown, and for how long.
+	PowerDownLimit func(model.VMID) (limit time.Duration, applies bool)
+	// EndsWithHost reports whether the pool's log says that a guest has to end because this host is about to shut down.
+	EndsWithHost func(model.VMID) bool
 	// ResetIfSilent returns for how long a guest's agent may be silent before the guest is reset, or 0 for ever.
 	ResetIfSilent func(model.VMID) time.Duration
 	// Turn returns a channel that is closed when the start order lets a VM boot, or nil. ctx ends if the boot is given up.
@@ -168,7 +172,7 @@ func (h *Host) notice(n *model.Notice) {
 	case n.Kind != model.NoticeDocument:
 		v.stageOfNotice(n)
 	case n.Number == node.DocumentShutdownTime:
-		v.applyShutdownTime()
+		v.restartTimeout()
 	case n.Number == node.DocumentLatencyTarget:
 		v.applyLatencyTarget()
 	case n.Number == node.DocumentCheckpointMethod:

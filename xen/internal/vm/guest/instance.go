@@ -49,6 +49,10 @@ type instance struct {
 	clock        clock
 	agent        agent
 
+	timer        shutdownTimer
+	cutShort     bool // see VM.CutShutdownShort
+	endsWithHost bool // see Host.ExpectShutdown
+
 	writeThroughTried time.Time // when its emulated disks were last to be switched; zero: not yet
 
 	// creating says that the toolstack is creating the domain. A boot loader in dom0, such as pygrub, reads the guest's disk then.

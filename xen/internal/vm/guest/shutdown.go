@@ -1,7 +1,6 @@
 package guest
 
 import (
-	"cmp"
 	"time"
 
 	"holdfast/engine/model"
@@ -14,7 +13,7 @@ import (
 // ShutdownTime is a VM's document with the time that the newest stop allows its guest. It is in the pool's log before the stop is, so
 // the guest's host has it even after a restart of its daemon.
 type ShutdownTime struct {
-	Seconds *uint32   `json:"seconds,omitempty"` // nil: its shutdown-timeout
+	Seconds *uint32   `json:"seconds,omitempty"` // nil, or those of NoShutdownLimit: its shutdown-timeout, if it has one
 	Gen     model.Gen `json:"generation"`        // the VM's, when the stop was requested
 	// RestartBy is the member that starts the VM again, if the stop is part of a restart. Seconds is set then, because the next stop of
 	// any release replaces such a document.
@@ -40,11 +39,12 @@ func (v *VM) shutDown(e *model.Effect) {
 	if i == nil {
 		return
 	}
+	i.timer = shutdownTimer{began: time.Now()} // the engine has forgotten any earlier deadline too
 	ask := func() {
 		if v.instance == i {
-			v.shutdownAt, v.forcedOff, i.shuttingDown = time.Now(), false, true
+			v.forcedOff, i.shuttingDown = false, true
 			i.remindShutdown()
-			v.applyShutdownTime()
+			v.restartTimeout()
 		}
 	}
 	if !e.Flags.Has(model.FlagOn) {
@@ -125,37 +125,16 @@ func (i *instance) remindShutdown() {
 	}
 }
 
-// applyShutdownTime tells the engine how long a guest that is shutting down may take from now on.
-func (v *VM) applyShutdownTime() {
-	if v.instance == nil || !v.instance.shuttingDown {
-		return
-	}
-	n, c := v.env.Node, v.env.Config()
-	limit := v.cfg.ShutdownTimeout(v.ID())
-	given := limit != 0
-	var stop ShutdownTime
-	if c.Off && n.Read(ShutdownTimeKey(v.ID()), &stop) && stop.Seconds != nil {
-		// A member of an earlier release leaves the document as it is, so after a stop and a start it may belong to the previous stop. In
-		// that doubt the guest gets the longer time.
-		doubt := c.Gen > stop.Gen+2
-		if ofStop := time.Duration(*stop.Seconds) * time.Second; !doubt || ofStop > cmp.Or(limit, n.Settings().Timing.ShutdownAfter) {
-			limit, given = ofStop, true
-		}
-	}
-	if given {
-		v.env.Later(model.Event{Kind: model.EventShutdownTime, Count: uint32((limit + time.Second - 1) / time.Second)})
-	}
-}
-
 // noteForcedOff precedes an EffectDestroy. A guest that was asked to shut down, and is still there, loses its power.
 func (v *VM) noteForcedOff() {
-	if v.instance == nil || !v.instance.shuttingDown {
+	if v.instance == nil || !v.instance.shuttingDown && !v.ShuttingDown() {
 		return
 	}
-	v.forcedOff = true
-	if v.shutdownAt.IsZero() { // an earlier daemon has asked it
+	v.forcedOff, v.forcedOffAt = true, time.Now()
+	began := v.instance.timer.began
+	if began.IsZero() { // an earlier daemon has asked it
 		v.env.Say(events.ForcedOffLate)
 		return
 	}
-	v.env.Say(events.ForcedOff, time.Since(v.shutdownAt).Round(time.Second))
+	v.env.Say(events.ForcedOff, time.Since(began).Round(time.Second))
 }

@@ -41,9 +41,9 @@ type VM struct {
 	movable            model.NodeSet // see SetTargets
 	hadLatencyTarget   bool          // the engine was told one
 	resyncing          bool          // a resync has begun, and is not half done
-	shutdownAt         time.Time     // when the guest was asked to shut down
 	bootError          string        // why the last boot has failed
-	forcedOff          bool          // and it was destroyed because it did not
+	forcedOff          bool          // it is off, and its guest was destroyed because it did not shut down
+	forcedOffAt        time.Time     // when that last happened, also for a move
 	cut                bool          // see CutReplication
 	unstoredClock      *storedClock  // on its way into the pool's log; nil: none is
 }
@@ -153,6 +153,7 @@ func (v *VM) poll() {
 	v.forcedOff = v.forcedOff && c.Off
 	v.pollPrecreated(&c)
 	v.checkDomain()
+	v.applyShutdownTime()
 	if v.volume != nil {
 		v.volume.Poll()
 	}

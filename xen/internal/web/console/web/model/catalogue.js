@@ -24,6 +24,7 @@ export const conditions = {
   "recovery-late": { clearedBy: ["recovery-point", "recovery-removed"], anySubject: false },
   redirected: { clearedBy: ["direct"], anySubject: false },
   retired: { clearedBy: ["cleared"], anySubject: true },
+  "shutdown-overdue": { clearedBy: ["shutdown-overdue-cleared", "forgotten"], anySubject: false },
   "snapshot-damaged": { clearedBy: ["snapshot-stored", "forgotten"], anySubject: false },
   "snapshot-missing": { clearedBy: ["snapshot-stored", "forgotten"], anySubject: false },
   "space-low": { clearedBy: ["space-restored"], anySubject: false },
