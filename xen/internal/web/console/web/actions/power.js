@@ -22,7 +22,7 @@ export function powerDown({ pool, members }) {
         name: "seconds",
         label: "Seconds for each guest to shut down",
         type: "number",
-        hint: "If empty, as long as for Stop",
+        hint: "If empty, its shutdown-timeout, or a minute",
         attributes: { min: 0, max: 86400 },
       },
     ],

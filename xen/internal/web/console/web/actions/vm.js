@@ -55,6 +55,18 @@ export const start = (vm) =>
 export const stop = (vm) =>
   about(vm, "stop", { title: `Stop ${vm.name}`, verb: "Stop", disruptive: true }, () => ({ stop: { vm: vm.name } }));
 
+/**
+ * Cuts the power of a guest that does not shut down. Work that waits for it, such as a move or a restart, goes on.
+ * @param {API.VM} vm
+ */
+export function powerOff(vm) {
+  const description = { id: "power-off", title: `Power ${vm.name} off`, verb: "Power off", disruptive: true };
+  const bootsAgain = vm.state !== "OFF" || vm.restarting;
+  return bootsAgain
+    ? about(vm, "reboot", { ...description, form: "power_off" }, () => ({ reboot: { vm: vm.name, hard: true } }))
+    : about(vm, "stop", description, () => ({ stop: { vm: vm.name }, shutdownSeconds: 0 }));
+}
+
 /** @param {API.VM} vm */
 export function deleteVM(vm) {
   const confirm = vm.name;

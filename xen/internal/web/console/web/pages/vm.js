@@ -45,6 +45,7 @@ export function vmPage({ status, operations }, name) {
   const charts = resource("vm charts", 0, () => import("../ui/vm_charts.js"));
   const snapshots = resource("vm snapshots", 0, () => import("../ui/snapshots.js"));
   const off = vm.state === "OFF";
+  const shuttingDown = vm.ending || (vm.migration?.active && vm.migration.method === "SHUTDOWN");
   const spareHosts = status.members
     .filter((member) => member.role === "host" && ![vm.runsOn, vm.otherCopy, vm.recoveryCopy].includes(member.name))
     .map((host) => host.name);
@@ -62,6 +63,7 @@ export function vmPage({ status, operations }, name) {
         !off && vm.otherCopy && actionButton(actions.migrate(vm), `Migrate to ${vm.otherCopy}`),
         !off && actionButton(actions.reboot(vm), "Reboot"),
         off ? actionButton(actions.start(vm), "Start", { class: "primary" }) : actionButton(actions.stop(vm), "Stop"),
+        shuttingDown && actionButton(actions.powerOff(vm), "Power off"),
         actionButton(mute(status, name), "Mute", { icon: "mute" }),
         off && actionButton(actions.deleteVM(vm), "Delete"),
       ),
