@@ -58,10 +58,10 @@ func (w *world) rotAndCut(v *vm, m *machine, late bool) error {
 	return nil
 }
 
-// awaitVerdict demands that both copies get the good version of a block again.
+// awaitVerdict demands that the good version of a block survives the resync, and that a guest which got the bad one can have it back.
 func (w *world) awaitVerdict(r *copyRot) {
 	v := r.of
-	if w.awaitClaim() == nil {
+	if !w.poll(stuckTime, func() bool { return w.claim() != nil || w.asksAboutAnonymousDevice(r.host) }) {
 		w.violate(RuleStuck, "the pool is not redundant after a power cut near the rot of %v", r.write)
 		return
 	}
@@ -85,6 +85,15 @@ func (w *world) awaitVerdict(r *copyRot) {
 	}
 }
 
+// asksAboutAnonymousDevice reports whether a member has a to-do for a device that has no identity. Only its contents can show which one
+// it is after a power cut, and they may have rotted.
+func (w *world) asksAboutAnonymousDevice(m *machine) bool {
+	return slices.ContainsFunc(w.status(m).GetToDoItems(), func(item *v1.ToDo) bool {
+		host := w.named(item.Member)
+		return todo.Is(item, todo.DeviceUnrecognized) && host != nil && host.anonymous
+	})
+}
+
 // checkIntact judges what a guest has read in place of a write, and reports whether it is intact.
 func (g *guest) checkIntact(x *write, data []byte) bool {
 	if bytes.HasPrefix(data, x.block()) {
@@ -104,5 +113,12 @@ func (g *guest) checkIntact(x *write, data []byte) bool {
 func (w *world) isSavedForGuest(x *write) bool {
 	return slices.ContainsFunc(w.copyRots, func(r *copyRot) bool {
 		return r.write == x && r.mayReachGuest && slices.ContainsFunc(w.machines, r.isSavedOn)
+	})
+}
+
+// isNearCut reports whether rotAndCut has just damaged the place of a rot. That may be an earlier one, which the pool has repaired.
+func (w *world) isNearCut(r *copyRot) bool {
+	return slices.ContainsFunc(w.copyRots, func(other *copyRot) bool {
+		return other.nearCut && other.of == r.of && other.host == r.host && other.slot == r.slot
 	})
 }

@@ -50,7 +50,7 @@ func (m *machine) noteOpen(path string) {
 			if r.host != m || r.of.name != name || !slices.Contains(slots, r.slot) {
 				continue
 			}
-			if r.life == m.checksumLife() || r.nearCut {
+			if r.life == m.checksumLife() || w.isNearCut(r) {
 				continue
 			}
 			f := diskFile{m, w.firstDiskOf(r.of, m)}
