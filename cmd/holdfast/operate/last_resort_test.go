@@ -115,7 +115,7 @@ func testHostThatIsReplaced(t *testing.T) {
 	require.Contains(t, isRefused(t, p.A, "move-copy", "db", "--from", "a", "--to", "c"), "is on b, not on a")
 	out, _, code := holdfast(t, p.A.Socket, "move-copy", "db", "--from", "b", "--to", "c", "--when-ready")
 	require.Zero(t, code)
-	require.Contains(t, out, "The second copy of db is moving to c.")
+	require.Contains(t, out, "The second copy of db is on c.")
 	out, _, code = holdfast(t, p.A.Socket, "leave", "b")
 	require.Zero(t, code)
 	require.Contains(t, out, "b has left the pool.")

@@ -54,7 +54,7 @@ func newStalledMove(t *testing.T, begin func(*diskGuest)) stalledMove {
 }
 
 func byMoveCopy(g *diskGuest) {
-	succeeds(g.t, g.A, "move-copy", "db", "--from", "b", "--to", "c", "--when-ready")
+	succeeds(g.t, g.A, "move-copy", "db", "--from", "b", "--to", "c", "--when-ready", "--no-wait")
 }
 
 func byLeave(g *diskGuest) { succeeds(g.t, g.A, "leave", "b", "--no-wait") }
@@ -261,7 +261,7 @@ func TestOldCopyOnAPartlyOverwrittenDeviceIsNotStartedUnasked(t *testing.T) {
 		succeeds(t, g.A, "migrate", "db", "--when-ready")
 		awaitRedundantDB(g.B)
 		time.Sleep(3 * time.Second)
-		succeeds(t, g.B, "move-copy", "db", "--from", "a", "--to", "c", "--when-ready")
+		succeeds(t, g.B, "move-copy", "db", "--from", "a", "--to", "c", "--when-ready", "--no-wait")
 		time.Sleep(10 * time.Second)
 		const overwritten = 16
 		g.fill(g.image, "W", overwritten)

@@ -13,7 +13,7 @@ import (
 
 // complete waits for the effect of a command that was answered, and prints the outcome.
 func (o *ordering) complete(ctx context.Context, r *v1.DoRequest, answer *v1.DoResponse) error {
-	if answer.State != v1.DoResponse_DONE || o.noWait || o.dryRun || returnsWhenDecided(r) {
+	if answer.State != v1.DoResponse_DONE || o.noWait || o.dryRun {
 		return o.finish(answer)
 	}
 	op, err := o.follow(ctx, r, answer)
@@ -34,12 +34,6 @@ func (o *ordering) complete(ctx context.Context, r *v1.DoRequest, answer *v1.DoR
 		return err
 	}
 	return exit(code)
-}
-
-// returnsWhenDecided reports whether scripts count on a command not to wait for its operation.
-func returnsWhenDecided(r *v1.DoRequest) bool {
-	unprotects := r.GetProtect().GetLevel() == "none" || r.GetProtectGuest().GetLevel() == "none"
-	return unprotects || r.GetMoveCopy() != nil || r.GetForceStart() != nil
 }
 
 // exitCodeOf returns the exit code for the state of a command's operation, and whether the wait is over.

@@ -112,7 +112,11 @@ func protectedAt(level string) vmGoal {
 		if v.Level != level {
 			return superseded(fmt.Sprintf("%s has been given level %s in the meantime.", v.Name, v.Level))
 		}
-		return protected(s, v)
+		progress := protected(s, v)
+		if level == "none" && progress.State == v1.Operation_SUCCEEDED {
+			progress.Text = v.Name + " has level none. " + progress.Text
+		}
+		return progress
 	}
 }
 
