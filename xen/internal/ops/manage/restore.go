@@ -16,7 +16,6 @@ import (
 	"holdfast/xen/internal/base/space"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/ops/replace"
-	"holdfast/xen/xlcfg"
 )
 
 // A backup that the caller sends replaces the disks of a VM that is off.
@@ -37,8 +36,11 @@ func (m *backupCommands) inspectRestore(ctx context.Context, r request) (planner
 // plannerOfRestore first checks that the present disks can be kept. How much room the backup needs is known only when it has arrived.
 // It must not be called in the loop.
 func (m *backupCommands) plannerOfRestore(ctx context.Context, r request, manifest *archive.Manifest, extract extractor) planner {
-	var obstacle error
-	if asked := r.GetRestore(); !asked.GetDiscardPresent() {
+	asked := r.GetRestore()
+	hasCopy, obstacle := inLoop(m.node, func() bool {
+		return m.node.Pool().VM(m.node.FindVM(asked.GetVm())).Homes.Has(m.node.Self())
+	})
+	if hasCopy && !asked.GetDiscardPresent() { // without a copy, the planner refuses
 		m.checkCopies(ctx, asked.GetVm())
 		obstacle = m.checkDisksToReplace(ctx, asked.GetVm(), space.Request{}, false)
 	}
@@ -133,7 +135,7 @@ func (m *backupCommands) checkDisksFit(p *plan, manifest *archive.Manifest, inde
 // pools may share a folder, so the UUID decides.
 func (m *backupCommands) checkBackupIsOf(p *plan, manifest *archive.Manifest, source string, accepted bool) error {
 	definition, _ := m.node.Definition(p.order.VM)
-	if xlcfg.SameUUID(definition.Config, manifest.Config) {
+	if changed, err := m.cfg.Toolstack.Diff(definition.Config, manifest.Config); err == nil && !slices.Contains(changed, "uuid") {
 		return nil
 	}
 	text := fmt.Sprintf("%s has another UUID, so it may be of a DIFFERENT VM named %s.", capitalize(source), manifest.VM)
