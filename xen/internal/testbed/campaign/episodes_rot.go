@@ -152,9 +152,9 @@ func rotInNewData(a *author) {
 	default:
 		name := a.newName()
 		if a.chance(0.5) {
-			a.add("any$ clone VM %s", name)
+			a.add("any$ clone VM %s --connected", name)
 		} else {
-			a.add("any$ backup VM --to %s\nany$ restore %s VM.backup --from %[1]s --confirm %[2]s", backupDestination, name)
+			a.add("any$ backup VM --to %s\nany$ restore %s VM.backup --from %[1]s --confirm %[2]s --connected", backupDestination, name)
 		}
 		a.vm, a.vms = name, append(a.vms, name)
 	}
