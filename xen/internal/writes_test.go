@@ -89,6 +89,9 @@ var writers = map[string]map[string]int{
 	"a guest's own writes to its shared disk, whose identity has just been verified, and their socket": {
 		"xen/internal/vm/sharedstorage/server.go": 2,
 	},
+	"the configurations of forgotten VMs, in a folder of their own": {
+		"xen/internal/ops/manage/forget_config.go": 1,
+	},
 	"backups": {
 		"cmd/holdfast/operate/backup_file.go": 5,
 		"xen/internal/pool/backup/folder.go":  2,

@@ -2,12 +2,27 @@ package operate
 
 import (
 	"os"
+	"regexp"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"holdfast/xen/daemon/daemontest"
 )
+
+func TestForgetSavesTheConfiguration(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		g := createdGuest(t, "ha")
+		succeeds(t, g.A, "stop", "db")
+		mac := find(g.A.Status(), "db").Nics[0].Mac
+		out := succeeds(t, g.W, "forget", "db", "--confirm", "db", "--when-ready")
+		match := regexp.MustCompile(`saved on w, in (\S+\.cfg)\.`).FindStringSubmatch(out)
+		require.NotNil(t, match, out)
+		config, err := os.ReadFile(match[1])
+		require.NoError(t, err)
+		require.Contains(t, string(config), "mac="+mac)
+	})
+}
 
 func TestForgetWaitsForTheRelease(t *testing.T) {
 	t.Parallel()

@@ -56,3 +56,6 @@ func (n *Node) RecoveryPoint(id model.VMID) (p engine.RecoveryPoint, ok bool) {
 func (n *Node) StreamWay(to model.NodeID, messages model.Link) model.Link {
 	return n.Engine().StreamWay(to, messages)
 }
+
+// StateFolder returns Config.State.
+func (n *Node) StateFolder() string { return n.cfg.State }

@@ -46,7 +46,7 @@ func (m *forgetCommand) planRemoval(command, name string) (*plan, error) {
 	return p, nil
 }
 
-const forgetImpact = noImpact + " The pool drops its configuration of {vm}. If you have changed that, save it first: holdfast config {vm}"
+const forgetImpact = noImpact + " The configuration of {vm} is saved in a file."
 
 // planForget plans to remove a VM from the pool, and to hand its disks back.
 func (m *forgetPlanner) planForget(r request) (*plan, error) {
@@ -59,11 +59,13 @@ func (m *forgetPlanner) planForget(r request) (*plan, error) {
 	}
 	c := m.node.Pool().VM(p.order.VM)
 	p.action = "remove " + p.vm + " from the pool"
-	p.result = p.vm + " was removed from the pool. Its configuration file lacks any changes that holdfast config made. Its disks stay where they are."
+	p.result = p.vm + " was removed from the pool."
+	definition, _ := m.node.Definition(c.VM)
+	m.saveConfig(p, definition.Config)
+	p.result += " Its disks stay where they are."
 	if m.cfg.Placement.Policies().Schedule(p.vm).To != "" {
 		p.warning += " " + scheduleEnds(p.vm)
 	}
-	definition, _ := m.node.Definition(c.VM)
 	if definition.Disks == nil {
 		m.alsoEndMute(p)
 		return p, nil
