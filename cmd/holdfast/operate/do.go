@@ -103,6 +103,7 @@ func (o *ordering) give(ctx context.Context, r *v1.DoRequest) (*v1.DoResponse, e
 			return nil, o.interrupted(ctx, err, code, stands)
 		}
 		a := answer.Msg
+		bind(r, a)
 		observe(a.Code)
 		switch {
 		case a.Code == codeShutdownOverdue:
@@ -157,7 +158,9 @@ func (o *ordering) preview(ctx context.Context, r *v1.DoRequest, confirmed bool)
 	}
 	began, trial := time.Now(), *o
 	trial.dryRun = true
-	answer, err := trial.give(ctx, proto.CloneOf(r))
+	dryRun := proto.CloneOf(r)
+	answer, err := trial.give(ctx, dryRun)
+	r.Identities = dryRun.Identities
 	o.waited += time.Since(began)
 	return answer, err
 }

@@ -181,7 +181,7 @@ says where the newest data is. Confirm by typing the VM's name, or with --confir
 				return err
 			}
 			if r.Expect != "" && !o.dryRun {
-				if r.Confirm, err = o.confirm(cmd.Context(), name, confirm, name+" will no longer be protected. Its disks are kept."); err != nil {
+				if err := o.confirmForget(cmd.Context(), r, confirm); err != nil {
 					return err
 				}
 			}
@@ -192,6 +192,19 @@ says where the newest data is. Confirm by typing the VM's name, or with --confir
 	cmd.Flags().StringVar(&confirm, "confirm", "", "the VM's name, to confirm without a prompt")
 	cmd.Flags().BoolVar(&force, "force", false, "release the VM's original disk even if it is out of date")
 	return cmd
+}
+
+// confirmForget asks even if the dry run is refused, because --when-ready may wait that out.
+func (o *ordering) confirmForget(ctx context.Context, r *v1.DoRequest, confirm string) error {
+	name := r.GetForget().Vm
+	r.DryRun = true
+	preview, err := o.send(ctx, r)
+	if err != nil {
+		return o.failed(ctx, err)
+	}
+	meaning := name + " will no longer be protected. Its disks are kept.\n" + preview.Text
+	r.Confirm, err = o.confirm(ctx, name, confirm, meaning)
+	return err
 }
 
 // orderAfterAsking asks only a person for a confirmation. It is for commands that scripts have always run without one.

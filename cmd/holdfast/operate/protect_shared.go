@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 
-	"google.golang.org/protobuf/proto"
-
 	v1 "holdfast/xen/api/holdfast/v1"
 )
 
@@ -13,11 +11,7 @@ import (
 func (o *ordering) protectShared(ctx context.Context, p *v1.Protect, force bool, confirm string) error {
 	r := &v1.DoRequest{Order: &v1.DoRequest_ProtectShared{ProtectShared: p}, Force: force, Confirm: confirm}
 	if confirm == "" && !o.dryRun {
-		preview := *o
-		preview.dryRun, preview.noWait = true, false
-		limited, cancel := o.limited(ctx)
-		defer cancel()
-		answer, err := preview.give(limited, proto.CloneOf(r))
+		answer, err := o.preview(ctx, r, false)
 		switch {
 		case err != nil:
 			return err

@@ -2,6 +2,7 @@ package manage
 
 import (
 	"context"
+	"crypto/sha256"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -51,6 +52,10 @@ func (m *lastResortCommands) inspectClaim(ctx context.Context, r request) (plann
 	default:
 		hasData, obstacle = disks.Claim(ctx, asked.Disk, asked.Device, true)
 	}
+	var identity string
+	if obstacle == nil {
+		identity, obstacle = m.cfg.Volumes.Claims().Identify(asked.Device)
+	}
 	return func(request) (*plan, error) {
 		p, err := m.planForVM(0, "claim", asked.Vm)
 		if err != nil {
@@ -61,6 +66,7 @@ func (m *lastResortCommands) inspectClaim(ctx context.Context, r request) (plann
 		}
 		device := asked.Device + " on " + m.node.SelfName()
 		p.local, p.command = true, api.Command("claim", p.vm, asked.Device, "--on", m.node.SelfName())
+		p.identities = identities{identityKey("device", device): fmt.Sprintf("%x", sha256.Sum256([]byte(identity)))} // it can be long
 		p.action = fmt.Sprintf("use %s for the copy of %s", device, p.vm)
 		p.consequence = fmt.Sprintf("%s is not known to have the data of %s. A resync will overwrite it, and ALL ITS DATA is LOST, "+
 			"unless you choose this copy with keep-copy or force-start while the VM is down.", device, p.vm)

@@ -242,6 +242,8 @@ func (m *configCommands) planConfigure(r request, p *plan, change *reconfigurati
 	}
 	if m.removesAnother(change) {
 		p.removedDisks = kept
+		// A name passes to another disk only after a removal.
+		p.identities = identities{identityKey("set of disks of", p.vm): fmt.Sprint(len(change.definition.Disks.Removed))}
 	}
 	if err := m.storePending(r, p, change.storedConfigs, change.next); err != nil || !r.GetConfigure().Restart {
 		return err

@@ -51,8 +51,10 @@ func (m *runner) doOnHost(ctx context.Context, r request, c command) (*v1.DoResp
 	}
 	var host model.NodeID
 	var answer *v1.DoResponse
+	var found identities
 	err = m.node.Do(func() {
-		host, answer = m.route(r, name)
+		found = m.identify(r, nil)
+		host, answer = m.route(r, name, found)
 		m.expectRetry(r)
 	})
 	if err != nil {
@@ -82,6 +84,9 @@ func (m *runner) doOnHost(ctx context.Context, r request, c command) (*v1.DoResp
 		}
 	}
 	answer.OrderId = r.OrderId
+	if invitesRequest(answer) && len(answer.Identities) == 0 { // the host has not answered, or runs a release without them
+		answer.Identities = found
+	}
 	if r.RetryId != "" {
 		_ = m.node.Do(func() { m.noteForwardedRetry(r, name, answer) }) // or the daemon ends, and its records with it
 	}
@@ -108,13 +113,17 @@ func (m *runner) chooseHost(ctx context.Context, r request, c command) (string, 
 	return c.locate(ctx, r)
 }
 
-// route returns the host that is to run a command, or the answer if there is none.
-func (m *runner) route(r request, name string) (model.NodeID, *v1.DoResponse) {
+// route returns the host that is to run a command, or the answer if there is none. It refuses a namesake itself, because a host of an
+// earlier release drops the request's identities.
+func (m *runner) route(r request, name string, found identities) (model.NodeID, *v1.DoResponse) {
 	if name == "" {
 		return m.node.Self(), nil
 	}
 	host, err := m.findHost(name)
 	sentBefore := m.wasForwarded(r)
+	if err == nil && !sentBefore && host != m.node.Self() {
+		err = refuseNamesake(r, found)
+	}
 	switch {
 	case err != nil:
 		return host, m.answerOf(err)

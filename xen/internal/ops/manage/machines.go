@@ -90,6 +90,9 @@ func (m *machineCommands) planOfJob(r request, target machines.Target, job *mach
 		local: true, unconditional: true, order: model.Order{Node: target.ID}, member: target.Name, command: machineLine(r),
 		action: job.Action, consequence: job.Preview, impact: job.Impact, warning: job.Warning, revision: job.Revision,
 	}
+	if r.GetUseDisks() != nil {
+		p.identities = identities{identityKey("set of disks on", target.Name): job.Revision}
+	}
 	p.run = func(ctx context.Context) (err error) {
 		if err = p.record.Commit(); err == nil { // a helper cannot be called back
 			p.result, err = job.Run(ctx, p.setPercent)

@@ -39,6 +39,8 @@ type operation struct {
 	request   *v1.DoRequest // nil after the answer, as is plan
 	plan      *plan
 
+	identities identities // of what the request named when it was planned
+
 	record *operations.Record // what every member shows of it; nil for a dry run, and if it was refused for good before it began
 	effect *effect            // what the record waits for after the answer; nil: nothing
 	failed bool               // it has begun, and certainly will not have its effect
@@ -67,8 +69,9 @@ func (m *runner) start(r request, planner planner) *operation {
 		return op
 	}
 	op := &operation{id: r.OrderId, principal: r.principal.Name, request: r.DoRequest, begun: make(chan struct{}), done: make(chan struct{})}
+	op.identities = identities{}
 	var err error
-	switch op.plan, err = m.plan(r, planner); {
+	switch op.plan, err = m.plan(r, m.refusingNamesakes(planner, op.identities)); {
 	case err != nil:
 		m.refuseUnplanned(r, op, err)
 	case r.DryRun:
@@ -245,6 +248,9 @@ func (m *runner) outside(step func(context.Context) error, then func(error)) {
 
 func (op *operation) finish(answer *v1.DoResponse) {
 	op.answer = op.label(answer)
+	if invitesRequest(answer) {
+		answer.Identities = op.identities
+	}
 	op.request, op.plan = nil, nil
 	close(op.done)
 }

@@ -54,6 +54,8 @@ type plan struct {
 	snapshots *v1.SnapshotIDs
 	// revision is that of a machines.Job.
 	revision string
+	// identities are those of what the command names outside the pool's log.
+	identities identities
 
 	// record is nil until the operation starts, except for a backup, whose record begins with the transfer.
 	record *operations.Record

@@ -102,6 +102,11 @@ func (b *storedBackup) describe() string {
 	return "the backup " + b.Backup
 }
 
+// identities tells the backup from another file that takes its name.
+func (b *storedBackup) identities() identities {
+	return identities{identityKey("backup", b.Backup): fmt.Sprintf("%d.%d", b.manifest.Time.UnixNano(), b.bytes)}
+}
+
 // extract reads and verifies the backup. It fails if the file is no longer the one that was admitted.
 func (b *storedBackup) extract(ctx context.Context, p *plan, write func(disk int, data []byte, offset int64) error) error {
 	ctx, cancel := context.WithCancel(ctx)
@@ -152,11 +157,26 @@ func (m *backupCommands) inspectRestoreBackup(ctx context.Context, r request) (p
 		return failing(err), nil
 	}
 	b := &storedBackup{RestoreBackup: asked, registry: m.cfg.Destinations, manifest: file.Manifest, bytes: found.Bytes}
+	inspect := m.inspectRestoreInPlace
 	if asked.As != nil {
-		return m.inspectRestoreAsNew(ctx, r, b)
+		inspect = m.inspectRestoreAsNew
 	}
-	m.checkCopies(ctx, asked.Vm)
-	obstacle := m.checkDisksToReplace(ctx, asked.Vm, spaceToStage(int64(b.bytes)), asked.DiscardPresent)
+	planner, err := inspect(ctx, r, b)
+	if err != nil {
+		return nil, err
+	}
+	return func(r request) (*plan, error) {
+		p, err := planner(r)
+		if p != nil {
+			p.identities = b.identities()
+		}
+		return p, err
+	}, nil
+}
+
+func (m *backupCommands) inspectRestoreInPlace(ctx context.Context, _ request, b *storedBackup) (planner, error) {
+	m.checkCopies(ctx, b.Vm)
+	obstacle := m.checkDisksToReplace(ctx, b.Vm, spaceToStage(int64(b.bytes)), b.DiscardPresent)
 	return func(r request) (*plan, error) {
 		p, err := m.planRestoreInPlace(r, b)
 		return p, cmp.Or(err, obstacle)

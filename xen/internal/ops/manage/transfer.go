@@ -91,7 +91,7 @@ func onlyDryRun(route string, planner planner) planner {
 
 // planInLoop runs a planner for a caller outside the loop.
 func (m *backupCommands) planInLoop(r request, planner planner) (p *plan, err error) {
-	if stopped := m.node.Do(func() { p, err = m.runner.plan(r, planner) }); stopped != nil {
+	if stopped := m.node.Do(func() { p, err = m.runner.plan(r, m.refusingNamesakes(planner, identities{})) }); stopped != nil {
 		return nil, stopped
 	}
 	return p, err

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import test from "node:test";
-import { dryRun, dryRunTwice, follow } from "../web/actions/operation.js";
+import { dryRun, dryRunAndHandOver, dryRunTwice, follow } from "../web/actions/operation.js";
 import { changeSettings } from "../web/actions/settings.js";
 import { live } from "../web/core/live.js";
 import { onRedraw } from "../web/core/redraw.js";
@@ -28,6 +28,17 @@ test("an operation expects the revision of its dry run, and is asked for again u
   assert.equal(requests[1].expect, "7");
   assert.ok(requests[1].orderId);
   assert.deepEqual(requests[2], requests[1]);
+});
+
+test("every kind of confirmation is for what its dry run has named", async (t) => {
+  const identities = { "the member a": "first" };
+  live.pool = { status: { vms: [] } };
+  for (const check of [dryRun, dryRunTwice, (request) => dryRunAndHandOver(request, () => undefined, "")]) {
+    const requests = member(t, { state: "POSSIBLE", identities }, { state: "REFUSED", identities: { "the member a": "second" } });
+    const checked = await check({ leave: { member: "a" } });
+    assert.equal((await checked.run()).phase, "refused");
+    assert.deepEqual(requests[1].identities, identities);
+  }
 });
 
 test("an operation is not sent again after a lost answer", async (t) => {

@@ -23,17 +23,24 @@ const give = (request) => call("Pool/Do", request, request.createVm?.export && e
 const isBeingUpgraded = () => new Set(live.pool?.status.members?.map(({ version }) => version).filter(Boolean)).size > 1;
 
 /**
- * Makes a dry run. If that is possible, the outcome can run the operation.
+ * Makes a dry run. If that is possible, the outcome can run the operation, which is refused if a name has passed to something else by then.
  * @param {Request} request
  * @param {string} [vm] the operation is refused if this VM changes after the dry run, because its impact may then be another
  * @returns {Promise<Outcome>}
  */
 export async function dryRun(request, vm) {
   const expect = request.expect ?? live.pool?.status.vms.find(({ name }) => name === vm)?.revision;
+  const { outcome, bound } = await preview(request);
+  return { ...outcome, run: () => run({ ...bound, expect }) };
+}
+
+/**
+ * Makes a dry run, and binds the request to what its names stood for in that.
+ * @param {Request} request
+ */
+async function preview(request) {
   const answer = await give({ ...request, dryRun: true });
-  // Disks are erased only if they are still those that the dry run has described.
-  const useDisks = request.useDisks && { ...request.useDisks, revision: answer.revision };
-  return { ...outcomeOf(answer), run: () => run({ ...request, expect, ...(useDisks && { useDisks }) }) };
+  return { outcome: outcomeOf(answer), bound: { ...request, identities: answer.identities } };
 }
 
 /**
@@ -43,13 +50,13 @@ export async function dryRun(request, vm) {
  * @returns {Promise<Outcome>}
  */
 export async function dryRunTwice(request) {
-  const first = await dryRun(request);
+  const { outcome: first, bound } = await preview(request);
   return {
     ...first,
     async run() {
-      const second = await dryRun(request);
+      const second = await dryRun(bound);
       if (second.phase !== "ready") return second;
-      if (second.impact === first.impact) return run(request);
+      if (second.impact === first.impact) return run(bound);
       return { ...second, warning: "The pool has changed since the check, so nothing was done yet. This is the impact now." };
     },
   };
@@ -63,12 +70,13 @@ export async function dryRunTwice(request) {
  * @returns {Promise<Outcome>}
  */
 export async function dryRunAndHandOver(request, running, text) {
+  const { outcome, bound } = await preview(request);
   return {
-    ...(await dryRun(request)),
+    ...outcome,
     async run() {
       const earlier = running();
       const handedOver = () => (running() && running() !== earlier ? text : "");
-      return { ...(await run(request)), handedOver };
+      return { ...(await run(bound)), handedOver };
     },
   };
 }
