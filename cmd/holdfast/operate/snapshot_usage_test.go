@@ -32,7 +32,7 @@ func TestUsageOfSnapshotsAndDestinations(t *testing.T) {
 			"backup db --to=":                            "a destination and no file",
 			"backup db - --to=nas":                       "a destination and no file",
 			"backup db --to=nas --force":                 "--force cannot be used with --to",
-			"restore new - --disconnected":               "--disconnected cannot be used without --from",
+			"restore new - --timeout=1s":                 "--timeout cannot be used without --from",
 			"restore new x --from=nas --bridge=br1":      "--bridge cannot be used with --from",
 			"restore db x --from=nas --disconnected":     "because db exists",
 			"restore dbb x --from=nas --discard-present": "because the pool has no VM dbb",
