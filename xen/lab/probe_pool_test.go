@@ -220,7 +220,7 @@ type probeVM struct {
 	Level, State, RunsOn, OtherCopy string
 	ForcedOff                       bool
 	Checkpoints                     struct{ Method, Reason string }
-	Cost                            struct{ CheckpointsPerSecond float64 }
+	Cost                            struct{ SpeedShare float64 }
 }
 
 // status returns what a host says of the guest, and whether any member may fail.

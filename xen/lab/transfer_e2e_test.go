@@ -46,7 +46,8 @@ func failDuringTransfers(p *probePool, freeze bool) {
 	streams.awaitProgress()
 	if p.level == "ft" {
 		vm, _ := p.status(lab.Witness)
-		require.Positive(p, vm.Cost.CheckpointsPerSecond, "every member reports the cost")
+		require.Positive(p, vm.Cost.SpeedShare, "every member reports the cost")
+		p.Logf("the guest keeps %.0f %% of its speed", 100*vm.Cost.SpeedShare)
 	}
 
 	flowing := streams.awaitFlow()

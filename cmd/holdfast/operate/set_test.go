@@ -261,7 +261,7 @@ throttled       25.0 % of the time
 `, out.String())
 
 	out.Reset()
-	slow := &v1.VM{Cost: &v1.Cost{PauseMs: 41, CheckpointsPerSecond: 0.6, Advice: "db is slow: holdfast protect db ha"}}
+	slow := &v1.VM{Cost: &v1.Cost{PauseMs: 41, CheckpointsPerSecond: 0.6, SpeedShare: new(0.042), Advice: "db is slow: holdfast protect db ha"}}
 	a.printCost(slow)
 	require.Equal(t, `
 COST            LAST MINUTE

@@ -590,6 +590,7 @@ declare namespace API {
     checkpointsPerSecond: number;
     bytesPerSecond: number;
     throttledShare: number;
+    speedShare?: number;
     advice: string;
   }
   interface Migration {

@@ -2338,9 +2338,13 @@ type Cost struct {
 	CheckpointsPerSecond float64 `protobuf:"fixed64,4,opt,name=checkpoints_per_second,json=checkpointsPerSecond,proto3" json:"checkpoints_per_second,omitempty"`
 	BytesPerSecond       float64 `protobuf:"fixed64,5,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"` // of memory, as sent to the other host; disk writes are not included
 	ThrottledShare       float64 `protobuf:"fixed64,6,opt,name=throttled_share,json=throttledShare,proto3" json:"throttled_share,omitempty"`   // the part of the time, from 0 to 1, for which the guest was paused to slow it down
-	Advice               string  `protobuf:"bytes,8,opt,name=advice,proto3" json:"advice,omitempty"`                                           // a sentence, if the guest has been slow for some time; StatusResponse.advice has it too
-	unknownFields        protoimpl.UnknownFields
-	sizeCache            protoimpl.SizeCache
+	// The share of the last ten seconds, above 0 and up to 1, in which checkpoints did not hold the guest up. It is no throughput, and counts
+	// pauses, throttling, dirty-log faults, CPU time lost to the daemon, and idling while output is held or mirroring delays the disk.
+	// Up to five idle seconds are left out. Absent if it was not measured.
+	SpeedShare    *float64 `protobuf:"fixed64,7,opt,name=speed_share,json=speedShare,proto3,oneof" json:"speed_share,omitempty"`
+	Advice        string   `protobuf:"bytes,8,opt,name=advice,proto3" json:"advice,omitempty"` // a sentence, if the guest has been slow for some time; StatusResponse.advice has it too
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Cost) Reset() {
@@ -2411,6 +2415,13 @@ func (x *Cost) GetBytesPerSecond() float64 {
 func (x *Cost) GetThrottledShare() float64 {
 	if x != nil {
 		return x.ThrottledShare
+	}
+	return 0
+}
+
+func (x *Cost) GetSpeedShare() float64 {
+	if x != nil && x.SpeedShare != nil {
+		return *x.SpeedShare
 	}
 	return 0
 }
@@ -9014,15 +9025,18 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\n" +
 	"NamesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xaa\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xda\x02\n" +
 	"\x04Cost\x12\x19\n" +
 	"\bpause_ms\x18\x01 \x01(\x01R\apauseMs\x12/\n" +
 	"\x14added_latency_p50_ms\x18\x02 \x01(\x01R\x11addedLatencyP50Ms\x12/\n" +
 	"\x14added_latency_p99_ms\x18\x03 \x01(\x01R\x11addedLatencyP99Ms\x124\n" +
 	"\x16checkpoints_per_second\x18\x04 \x01(\x01R\x14checkpointsPerSecond\x12(\n" +
 	"\x10bytes_per_second\x18\x05 \x01(\x01R\x0ebytesPerSecond\x12'\n" +
-	"\x0fthrottled_share\x18\x06 \x01(\x01R\x0ethrottledShare\x12\x16\n" +
-	"\x06advice\x18\b \x01(\tR\x06adviceJ\x04\b\a\x10\b\"\xc5\x02\n" +
+	"\x0fthrottled_share\x18\x06 \x01(\x01R\x0ethrottledShare\x12$\n" +
+	"\vspeed_share\x18\a \x01(\x01H\x00R\n" +
+	"speedShare\x88\x01\x01\x12\x16\n" +
+	"\x06advice\x18\b \x01(\tR\x06adviceB\x0e\n" +
+	"\f_speed_share\"\xc5\x02\n" +
 	"\tMigration\x125\n" +
 	"\x06method\x18\x01 \x01(\x0e2\x1d.holdfast.v1.Migration.MethodR\x06method\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x16\n" +
@@ -9951,6 +9965,7 @@ func file_holdfast_v1_pool_proto_init() {
 	file_holdfast_v1_pool_proto_msgTypes[14].OneofWrappers = []any{}
 	file_holdfast_v1_pool_proto_msgTypes[16].OneofWrappers = []any{}
 	file_holdfast_v1_pool_proto_msgTypes[17].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[19].OneofWrappers = []any{}
 	file_holdfast_v1_pool_proto_msgTypes[20].OneofWrappers = []any{}
 	file_holdfast_v1_pool_proto_msgTypes[24].OneofWrappers = []any{}
 	file_holdfast_v1_pool_proto_msgTypes[26].OneofWrappers = []any{

@@ -60,6 +60,9 @@ var definitions = []struct {
 		{"holdfast_vm_diverged_copies", "gauge", "vm", "Copies that were kept after a split brain or as leftovers, and need your decision"},
 	}},
 	{"Checkpoints at level ft", []definition{
+		{"holdfast_vm_speed_ratio", "gauge", "vm",
+			"On the primary: the share of the last 10 s in which checkpoints did not hold the VM up. " +
+				"It measures time, not throughput. Absent unless it is redundant"},
 		{"holdfast_vm_checkpoints_total", "counter", "vm method", "On the primary: checkpoints by method, `transparent` or `cooperative`"},
 		{"holdfast_vm_checkpoint_attempts_total", "counter", "vm",
 			"On the primary: attempts to pause the VM at a moment that is safe for a transparent checkpoint"},

@@ -30,6 +30,7 @@ func describeCost(name string, g guest.State) *v1.Cost {
 		PauseMs:           milliseconds(g.Pause),
 		AddedLatencyP50Ms: milliseconds(g.AddedLatency.P50), AddedLatencyP99Ms: milliseconds(g.AddedLatency.P99),
 		CheckpointsPerSecond: g.CheckpointsPerSecond, BytesPerSecond: g.BytesPerSecond, ThrottledShare: g.ThrottledShare,
+		SpeedShare: measured(g.SpeedShare),
 	}
 	if g.Slow {
 		c.Advice = name + " has recently spent much time on checkpoints, and would be faster at level ha, " +
@@ -47,6 +48,14 @@ func addCostAdvice(s *v1.StatusResponse) {
 	}
 }
 
+// measured returns nil for a share of 0, which is also what a member of an earlier release reports.
+func measured(share float64) *float64 {
+	if share == 0 {
+		return nil
+	}
+	return &share
+}
+
 func milliseconds(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
 
 func costToWire(c *v1.Cost) *cluster.Cost {
@@ -56,7 +65,7 @@ func costToWire(c *v1.Cost) *cluster.Cost {
 	return &cluster.Cost{
 		PauseMs: c.PauseMs, AddedLatencyP50Ms: c.AddedLatencyP50Ms, AddedLatencyP99Ms: c.AddedLatencyP99Ms,
 		CheckpointsPerSecond: c.CheckpointsPerSecond, BytesPerSecond: c.BytesPerSecond, ThrottledShare: c.ThrottledShare,
-		Advice: c.Advice,
+		SpeedShare: c.GetSpeedShare(), Advice: c.Advice,
 	}
 }
 
@@ -67,6 +76,6 @@ func costFromWire(c *cluster.Cost) *v1.Cost {
 	return &v1.Cost{
 		PauseMs: c.PauseMs, AddedLatencyP50Ms: c.AddedLatencyP50Ms, AddedLatencyP99Ms: c.AddedLatencyP99Ms,
 		CheckpointsPerSecond: c.CheckpointsPerSecond, BytesPerSecond: c.BytesPerSecond, ThrottledShare: c.ThrottledShare,
-		Advice: c.Advice,
+		SpeedShare: measured(c.SpeedShare), Advice: c.Advice,
 	}
 }

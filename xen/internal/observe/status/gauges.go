@@ -50,6 +50,9 @@ func (r *Reporter) writeMetrics(w io.Writer, s snapshot) {
 		if s.By == v.RunsOn || s.By == v.RecoveryCopy { // these two know without asking, and without quorum
 			g.recovery(v)
 		}
+		if share := v.Cost.GetSpeedShare(); share > 0 && s.By == v.RunsOn {
+			g.set(share, "holdfast_vm_speed_ratio", v.Name)
+		}
 	}
 	if s.Majority { // without quorum, other members may know better
 		g.flag(s.Redundant, "holdfast_pool_survives_host_loss")

@@ -15,6 +15,7 @@ import (
 	"holdfast/xen/internal/core/metrics"
 	"holdfast/xen/internal/core/node/nodetest"
 	"holdfast/xen/internal/pool/cluster"
+	"holdfast/xen/internal/vm/checkpoint"
 	"holdfast/xen/internal/vm/guest"
 )
 
@@ -60,7 +61,7 @@ func TestGaugesOfAVM(t *testing.T) {
 	}
 }
 
-func TestCostAdviceReachesOtherMembers(t *testing.T) {
+func TestSpeedShareAndAdviceReachOtherMembers(t *testing.T) {
 	const advice = "db has recently spent much time on checkpoints, and would be faster at level ha, where a host failure reboots it: " +
 		"holdfast protect db ha"
 	report := func(g guest.State) string {
@@ -70,11 +71,13 @@ func TestCostAdviceReachesOtherMembers(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		report string
+		share  *float64
 		advice []string
 	}{
-		"fast":               {report(guest.State{}), nil},
-		"slow":               {report(guest.State{Slow: true}), []string{advice}},
-		"an earlier release": {`{"pauseMs":41,"checkpointsPerSecond":0.6,"throttledShare":0,"speedShare":0.9}`, nil},
+		"fast":               {report(guest.State{Status: checkpoint.Status{SpeedShare: 0.9}}), new(0.9), nil},
+		"slow":               {report(guest.State{Slow: true, Status: checkpoint.Status{SpeedShare: 0.25}}), new(0.25), []string{advice}},
+		"not measured":       {report(guest.State{}), nil, nil},
+		"an earlier release": {`{"pauseMs":41,"checkpointsPerSecond":0.6,"throttledShare":0}`, nil, nil},
 	} {
 		p := cluster.Progress{State: int32(v1.VM_REDUNDANT)}
 		require.NoError(t, json.Unmarshal([]byte(c.report), &p.Cost))
@@ -82,8 +85,21 @@ func TestCostAdviceReachesOtherMembers(t *testing.T) {
 		mergeProgress(v, p)
 		s := &v1.StatusResponse{Vms: []*v1.VM{v, {Name: "web"}}}
 		addCostAdvice(s)
+		require.Equal(t, c.share, v.Cost.SpeedShare, name)
 		require.Equal(t, c.advice, s.Advice, name)
 	}
+}
+
+func TestPrimaryExportsAMeasuredSpeedShare(t *testing.T) {
+	scrape := func(by string, share *float64) string {
+		var text strings.Builder
+		s := &v1.StatusResponse{By: by, Vms: []*v1.VM{{Name: "db", RunsOn: "a", Cost: &v1.Cost{SpeedShare: share}}}}
+		(&Reporter{cfg: Config{Metrics: metrics.New("plant")}}).writeMetrics(&text, snapshot{s, nil})
+		return text.String()
+	}
+	require.Contains(t, scrape("a", new(0.25)), `holdfast_vm_speed_ratio{pool="plant",vm="db"} 0.25`+"\n")
+	require.NotContains(t, scrape("a", nil), "holdfast_vm_speed_ratio")
+	require.NotContains(t, scrape("b", new(0.25)), "holdfast_vm_speed_ratio")
 }
 
 func TestProgressOfAnotherRevisionIsIgnored(t *testing.T) {

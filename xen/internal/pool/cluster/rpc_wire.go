@@ -217,6 +217,7 @@ type Cost struct {
 	CheckpointsPerSecond float64 `json:"checkpointsPerSecond"`
 	BytesPerSecond       float64 `json:"bytesPerSecond"`
 	ThrottledShare       float64 `json:"throttledShare"`
+	SpeedShare           float64 `json:"speedShare,omitempty"` // 0: not measured
 	Advice               string  `json:"advice,omitempty"`
 }
 

@@ -37,10 +37,9 @@ type Status struct {
 	ThrottledShare float64
 	// Fallbacks counts the cooperative checkpoints of a guest whose Method is transparent.
 	Fallbacks int
-	// SpeedShare is the share of its unprotected speed, above 0 and up to 1, that the guest kept in the last ten seconds; 0: it was not
+	// SpeedShare is the share of the last ten seconds, above 0 and up to 1, in which checkpoints did not hold the guest up; 0: it was not
 	// measured. It counts pauses, throttling, dirty-log faults, CPU time lost to the daemon, and time spent idle while output is held or
-	// mirroring delays the disk. Up to five idle seconds are left out. It can be several times too high, so it only prompts advice, and
-	// is not shown.
+	// mirroring delays the disk. It says little about the throughput that clients get. Up to five idle seconds are left out.
 	SpeedShare float64
 }
 

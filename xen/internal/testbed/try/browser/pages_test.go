@@ -109,7 +109,7 @@ func TestSpeedAndAdvice(t *testing.T) {
 
 	const advice = "db has recently spent much time on checkpoints, and would be faster at level ha, where a host failure reboots it: " +
 		"holdfast protect db ha"
-	b.addToAnswers("cost", map[string]any{"advice": advice})
+	b.addToAnswers("cost", map[string]any{"speedShare": 0.314, "advice": advice})
 	b.SeeText(".notice code", "holdfast protect db ha")
 	b.checkPage("slow-vm", live)
 }
