@@ -54,10 +54,6 @@ func (w *world) account(c *command) (ended func(), err error) {
 		}
 		return w.accountChoice(c, v, chosen), nil
 	case "fail-over":
-		primary, err := w.resolve(name + ".primary")
-		if err == nil && !primary.off {
-			return nil, errors.New("the VM's host is not off")
-		}
 		recovery, _ := w.resolve(name + ".recovery") // without one, the command is refused
 		return w.accountChoice(c, w.vm(name), recovery), nil
 	case "discard-copy":
@@ -244,7 +240,14 @@ func (w *world) accountChoice(c *command, v *vm, chosen *machine) func() {
 	w.checkDisks()
 	d, has := v.current, w.inCopy(v, chosen, durableData)
 	p := d.consent(func(x *write) bool { return has[x] || d.first[x] }, func(g *guest) bool { return g.m != chosen })
-	return func() { p.close(v, c.refused()) }
+	return func() {
+		p.close(v, c.refused())
+		for _, g := range v.guests {
+			if c.exit == 0 && p.abandons(g) {
+				g.replacedAt = time.Now()
+			}
+		}
+	}
 }
 
 // accountDiscard gives up the writes that one host's copy has, and the copy that the VM runs from lacks.

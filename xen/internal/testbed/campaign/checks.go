@@ -75,10 +75,12 @@ func (w *world) onDisks(machines []*machine, read func(m *machine, path string) 
 	return found.history()
 }
 
-// liveJournals reads the files of the copies that are in sync. Only their journals are certain to be replayed.
+// liveJournals reads the files of the copies that are in sync. Only their journals are certain to be replayed. That of a host which has
+// been off since a brain may have split is judged when the host has had the chance to replay it.
 func liveJournals(m *machine, path string) ([]byte, error) {
 	name := filepath.Base(filepath.Dir(path))
-	if !m.w.configs[name].InSync.Has(m.number()) {
+	yetToReturn := m.off && m.w.overrides != m.w.settledOverrides
+	if !m.w.configs[name].InSync.Has(m.number()) && !yetToReturn {
 		return nil, nil
 	}
 	return os.ReadFile(path)

@@ -72,7 +72,8 @@
 //   - force-start, fail-over and keep-copy give up the writes that the chosen copy lacks, discard-copy those of that copy which the
 //     VM's own lacks, and restore and delete all of them. A command that says that nothing was changed gives up nothing.
 //     A guest that was given up runs on while its host is cut off, and a backup to a file there needs only that guest's writes.
-//   - After declare-dead, a VM may run on either side of a split brain. That ends 4 s after all members are back and no command is
+//     What it writes after the command is not given up: that must be kept, and named in a to-do.
+//   - After declare-dead or restore-unnoticed, a VM may run on either side of a split brain. That ends 4 s after all members are back and no command is
 //     pending. Until then guests and backups need the writes that were in every copy, and while the other machines stay off also all
 //     later ones. The writes of both sides must still be kept, and a to-do must say that a VM runs without some, unless only a
 //     machine that is no member has them. Once all members are back, an image of a VM that is off needs those of every copy in sync.
@@ -93,9 +94,9 @@
 //     member of an earlier release it drops a host without power at once, and rot that only this host could repair is taken back.
 //   - probe-now does not wait for the last command. A VM that this command moves or changes may be rebooted, and may stay down if
 //     the pool gave up its second copy after the status was asked for.
-//   - The operator tells the truth: declare-dead and fail-over are skipped unless the hosts are really off, and a copy is changed from
-//     dom0 only while status shows its VM as off. Nobody overrides quorum while a host may not know that its reused volume was handed
-//     back.
+//   - declare-dead is skipped unless the silent members are off, or its host is isolated and the pool has no shared storage. A copy is
+//     changed from dom0 only while status shows its VM as off. Nobody overrides quorum while a host may not know that its reused volume
+//     was handed back.
 //
 // Two canaries have a fault that the checks do not know of, and must fail. The report also counts the situations in marks.go.
 //
@@ -114,7 +115,8 @@
 // A member may have traits, in this order. With :old it speaks the last release's protocol until a new package is installed. With :reflinks
 // its files can share blocks. With :serial or :anonymous its volumes stand for block devices with or without serial numbers, which
 // cannot. :remote is at another site, and :witness is no host. Above 200, every fifth seed has silent faults, and the one after it
-// has rot and finite space. The other even seeds have snapshots.
+// has rot and finite space. Those that end in 3 or 8 have unnoticed restores, and starts beside a host that is only cut off. Even seeds
+// without silent faults have snapshots.
 //
 // HOST$ runs a command of holdfast there, in the background if it ends with &. The operator presses Ctrl-C after 13 s, or 45 s in an
 // upgrade. A host is a member, any, or the one that is now a VM's primary, second or recovery host, is spare (it has no copy), has a kept
@@ -159,6 +161,7 @@
 //	save HOST                         take an image of the system disk
 //	revert HOST state|all             switch off and put it back, with all also the folder for copies
 //	restore-image HOST state|all      the same once the pool is able to detect that, and switch on
+//	restore-unnoticed HOST PARTS      cut all power, put back state, all, or volumes too, and switch only that host on
 //	edit VM HOST                      change a copy from dom0
 //	extend VM blank|filled            enlarge the VM's own volume
 //	reinstall HOST keep|wipe          replace the system disk, and keep the guests' disks or not

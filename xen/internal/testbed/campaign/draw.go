@@ -86,6 +86,9 @@ func Draw(seed uint64) *Plan {
 	if a.silent {
 		kinds, count = silentEpisodes, silentFaultEpisodes
 	}
+	if hasDivergence(seed) && !shared {
+		kinds, count = a.divergenceEpisodes(), divergenceEpisodesPerPlan
+	}
 	if a.rots {
 		kinds, count = rotEpisodes, rotEpisodesPerPlan
 		a.add("wait %s\ncold-data\nwait 1s", pick(a, "0s", "4s")) // until then, guests may write what becomes cold

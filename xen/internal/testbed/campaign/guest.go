@@ -57,6 +57,7 @@ type guest struct {
 	recognized bool      // it started with known data, which a restore may have given up since
 	firstReply time.Time // zero: none has left the host
 	abandoned  bool      // a prompt has said that its writes are lost
+	replacedAt time.Time // when an operator last chose another host's copy
 	asked      time.Time // when it was first asked to shut down
 	poweredOff time.Time // when it shut down cleanly
 

@@ -12,6 +12,9 @@ import (
 // imageAge is how long a host has to run with quorum after its image was taken, for a restore to be detected. See docs/limits.md.
 const imageAge = 12 * time.Second
 
+// countTime is how long the copies of a VM may take to count a write. Before that, an image cannot be told from a power cut.
+const countTime = 2 * time.Second
+
 // systemImage describes the image that package storage keeps.
 type systemImage struct {
 	taken   time.Time
@@ -69,4 +72,30 @@ func (w *world) restoreImage(m *machine, withCopies bool) error {
 	w.unsettle(2 * detectionTime)
 	w.sleep(detectionTime)
 	return err
+}
+
+// restoreUnnoticed cuts the power of all machines, and starts one from its image. It may regain quorum before it meets a member that
+// remembers its newer state, and cannot know then that its copies are old. So a VM may boot from them, as after an override. The newer
+// writes must be kept all the same, and a to-do must say so.
+func (w *world) restoreUnnoticed(m *machine, withCopies, withVolumes bool) error {
+	if m.image == nil {
+		return errors.New("there is no image")
+	}
+	w.sleep(max(time.Until(m.image.taken.Add(countTime)), time.Millisecond))
+	w.loseSite(m)
+	if err := w.revert(m, withCopies); err != nil {
+		return err
+	}
+	if withVolumes {
+		err := w.destroy(m, m.folder, func() error {
+			maps.Copy(m.foreign, m.image.foreign)
+			return m.storage.Restore(true)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	w.allowSplit()
+	m.powerOn()
+	return nil
 }

@@ -322,6 +322,7 @@ func (w *world) acknowledge(g *guest, began time.Time) {
 		}
 	}
 	if g.abandoned || slices.ContainsFunc(d.prompts, func(p *prompt) bool { return p.abandons(g) }) {
+		w.keepLateWrite(g, began)
 		return
 	}
 	if g.firstReply.IsZero() {

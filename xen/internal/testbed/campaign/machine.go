@@ -58,6 +58,7 @@ type machine struct {
 	unmarked     map[string]bool   // the probe guests of which it had files at a reinstallation
 	image        *systemImage      // nil: none was taken
 	superseded   bool              // a machine that joined later has its number
+	isolated     bool              // all its links are cut
 	reverted     bool              // it was restored from an image since the last probe
 	fencing      fencing
 

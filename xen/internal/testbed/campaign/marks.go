@@ -41,6 +41,7 @@ const (
 	markOutOfSpace          = "out-of-space"
 	markResyncOfBlocks      = "resync-of-blocks"
 	markResyncOfExtents     = "resync-of-extents"
+	markWriteAfterChoice    = "write-after-choice"
 )
 
 var marks = []reports.MarkCount{
@@ -74,6 +75,7 @@ var marks = []reports.MarkCount{
 	{Name: markOutOfSpace, Text: "A write failed because its file system had filled up."},
 	{Name: markResyncOfBlocks, Text: "A resync wrote only some blocks of an extent."},
 	{Name: markResyncOfExtents, Text: "A resync or a repair wrote a whole extent."},
+	{Name: markWriteAfterChoice, Text: "A guest that was cut off answered a client after an operator had started its VM from another copy."},
 }
 
 func (w *world) mark(name string) { w.result.Marks[name]++ }

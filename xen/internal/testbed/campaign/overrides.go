@@ -9,25 +9,44 @@ import (
 
 // This file has what a VM is still owed after quorum was overridden.
 
-// accountOverride lets the operator declare a member dead only if all that are silent are really off.
+// accountOverride lets the operator declare a member dead if all that are silent are off, or cut off from this one. Shared storage
+// has no second copy that could be kept, so with that they must really be off.
 func (w *world) accountOverride(c *command, dead *machine) (func(), error) {
-	if dead == nil || !dead.off || w.partitioned || slices.ContainsFunc(w.machines, func(m *machine) bool { return !m.off && m.held }) {
-		return nil, errors.New("a member that is silent is not off")
+	if dead == nil {
+		return nil, errors.New("there is no such member")
+	}
+	reallyOff := dead.off && !w.partitioned && !slices.ContainsFunc(w.machines, func(m *machine) bool { return !m.off && m.held })
+	if onlyCutOff := c.at.isolated && !exists(w.sharedFolder()); !reallyOff && !onlyCutOff {
+		return nil, errors.New("a member that is silent is neither off nor cut off")
 	}
 	if w.reusedUnnoticed {
 		return nil, errors.New("a volume was reused, and its host may not know that it was handed back")
 	}
-	w.quiesce()
-	for _, v := range w.vms {
-		v.current.common, v.current.sinceOverride = w.inEveryCopy(v), writes{}
-	}
-	w.overrides++
+	w.allowSplit()
 	w.survivorAlone = !slices.ContainsFunc(w.machines, func(m *machine) bool { return m != c.at && !m.off })
 	return func() {
 		if c.refused() {
 			w.overrides--
 		}
 	}, nil
+}
+
+// allowSplit notes that each VM may continue from any of its copies, until the pool is calm again.
+func (w *world) allowSplit() {
+	w.quiesce()
+	for _, v := range w.vms {
+		v.current.common, v.current.sinceOverride = w.inEveryCopy(v), writes{}
+	}
+	w.overrides++
+}
+
+// keepLateWrite is for a write that a client hears of from a guest that was given up. The operator has not given up a write that began
+// after the choice. The VM runs without it, but it must be kept, and a to-do must say so.
+func (w *world) keepLateWrite(g *guest, began time.Time) {
+	if !g.replacedAt.IsZero() && began.After(g.replacedAt) {
+		g.data.kept[g.lastWrite], g.lastWrite.setAside = true, true
+		w.mark(markWriteAfterChoice)
+	}
 }
 
 // inEveryCopy returns the writes that a VM has whichever copy it continues from. It leaves out the disks and the space that were added,

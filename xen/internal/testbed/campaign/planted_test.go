@@ -38,6 +38,8 @@ var violates = map[string]string{"R11": campaign.RuleLost, "R12": campaign.RuleR
 var needs = map[planted.Bug]string{
 	planted.DaemonSkipsIdentityCheck:  "\nswap ",
 	planted.DaemonSkipsDuplicateCheck: "\nshare ",
+	planted.DaemonIgnoresProgress:     "\nrestore-unnoticed ",
+	planted.DaemonIgnoresLateWrites:   `\nisolate (.*\n){1,4}.* (force-start|recovery start) `,
 	planted.DaemonSkipsOwnFileList:    " copies--",
 	planted.DaemonSkipsChecksums:      rotBeforeMove,
 	planted.DaemonIgnoresDamage:       rotBeforeMove,
@@ -54,6 +56,9 @@ const lostBlock = "which was intact on one host when it rotted on another"
 
 // plantedSeeds bounds the search for a bug. Only every fifth plan after those has rot, so rotSeeds bounds the search for one that needs it.
 const plantedSeeds, rotSeeds = 200, 1200
+
+// divergenceSeeds bounds the search for a bug that needs an unnoticed restore, or a start beside a host that is cut off.
+const divergenceSeeds = 600
 
 // TestPlantedBugs demands that random plans find each bug that destroys data or makes status untrue, in a plan that passes without the
 // bug. HOLDFAST_BUGS, names with commas, leaves all other bugs out. HOLDFAST_TABLES names a folder for the table of what found them.
@@ -87,6 +92,9 @@ func hunt(t *testing.T, bug planted.Bug, rule string) uint64 {
 	seeds, text := uint64(plantedSeeds), ""
 	if needs[bug] == rotBeforeMove || needs[bug] == rotNearPowerCut {
 		seeds, text = rotSeeds, lostBlock
+	}
+	if bug == planted.DaemonIgnoresProgress || bug == planted.DaemonIgnoresLateWrites {
+		seeds = divergenceSeeds
 	}
 	for seed := uint64(1); seed <= seeds; seed++ {
 		if !needed.MatchString(campaign.Draw(seed).String()) {

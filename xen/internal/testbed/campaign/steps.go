@@ -78,7 +78,7 @@ var verbs = map[string]verb{
 		m.w.changed.Broadcast()
 	}),
 	"cut":         {"HOST HOST", true, func(w *world, a arguments) error { w.cut(a.hosts[0], a.hosts[1:]); return nil }},
-	"isolate":     {"HOST", true, func(w *world, a arguments) error { w.cut(a.hosts[0], w.machines); return nil }},
+	"isolate":     {"HOST", true, func(w *world, a arguments) error { w.isolate(a.hosts[0]); return nil }},
 	"slow-links":  {"", true, func(w *world, _ arguments) error { w.slowDownLinks(); return nil }},
 	"disk-errors": onHost(true, func(m *machine) { m.breakDisks(disk.Health{FailReads: -1, FailWrites: -1}) }),
 	"disk-full":   onHost(true, func(m *machine) { m.breakDisks(disk.Health{Full: true}) }),
@@ -152,6 +152,9 @@ var verbs = map[string]verb{
 	"restore-image": {"HOST state|all", true, func(w *world, a arguments) error { return w.restoreImage(a.hosts[0], a.words[1] == "all") }},
 	"save":          {"HOST", false, func(w *world, a arguments) error { return w.saveImage(a.hosts[0]) }},
 	"revert":        {"HOST state|all", true, func(w *world, a arguments) error { return w.revert(a.hosts[0], a.words[1] == "all") }},
+	"restore-unnoticed": {"HOST state|all|volumes", true, func(w *world, a arguments) error {
+		return w.restoreUnnoticed(a.hosts[0], a.words[1] != "state", a.words[1] == "volumes")
+	}},
 
 	"await-snapshot": {"", false, func(w *world, _ arguments) error { return w.awaitSnapshot() }},
 
@@ -278,6 +281,11 @@ func (w *world) cut(m *machine, others []*machine) {
 	w.changeLinks([]*machine{m}, others, func(wire *sim.Wire) { wire.Cut = true })
 }
 
+func (w *world) isolate(m *machine) {
+	m.isolated = true
+	w.cut(m, w.machines)
+}
+
 // slowDownLinks makes a first copy take about two seconds.
 func (w *world) slowDownLinks() {
 	w.slowLinks = true
@@ -321,7 +329,7 @@ func (w *world) heal() {
 		}
 		m.held, m.latent, m.noDomains, m.noKernel = false, false, false, false
 		m.changeDisks(disk.Health{})
-		m.lowOnSpace = false
+		m.lowOnSpace, m.isolated = false, false
 		m.storage.UnlimitSpace()
 		m.storage.CrashAfterRename(nil)
 		m.endSilentFaults()
