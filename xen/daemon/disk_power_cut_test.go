@@ -1,10 +1,15 @@
 package daemon_test
 
 import (
+	"archive/tar"
 	"bytes"
+	"errors"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strconv"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -268,4 +273,132 @@ func TestOrdinaryPowerCutNeedsNoOperator(t *testing.T) {
 			})
 		}
 	}
+}
+
+// savedOnA returns all the versions that a has saved, also in archives.
+func (v *cutVM) savedOnA() (versions map[string][]byte, files int) {
+	paths, err := filepath.Glob(filepath.Join(v.A.Copies(".differing"), "*"))
+	require.NoError(v.t, err)
+	versions = map[string][]byte{}
+	offsetIn := func(name string) string { return strings.Split(filepath.Base(name), "-")[2] }
+	for _, path := range paths {
+		content, err := os.ReadFile(path)
+		require.NoError(v.t, err)
+		if filepath.Ext(path) != ".tar" {
+			versions[offsetIn(path)] = content
+			continue
+		}
+		archive := tar.NewReader(bytes.NewReader(content))
+		for header, err := archive.Next(); !errors.Is(err, io.EOF); header, err = archive.Next() {
+			require.NoError(v.t, err)
+			versions[offsetIn(header.Name)], err = io.ReadAll(archive)
+			require.NoError(v.t, err)
+		}
+	}
+	return versions, len(paths)
+}
+
+// slowReads delays each read of one file.
+type slowReads struct {
+	device.Opener
+	path string
+}
+
+type slowlyReadData struct{ device.Device }
+
+func (s slowReads) Open(path string, size int64) (device.Device, error) {
+	d, err := s.Opener.Open(path, size)
+	if err == nil && path == s.path {
+		d = slowlyReadData{d}
+	}
+	return d, err
+}
+
+func (s slowReads) Create(path string, size int64) (device.Device, error) {
+	d, err := s.Opener.Create(path, size)
+	if err == nil && path == s.path {
+		d = slowlyReadData{d}
+	}
+	return d, err
+}
+
+func (d slowlyReadData) ReadAt(b []byte, at int64) (int, error) {
+	time.Sleep(400 * time.Millisecond)
+	return d.Device.ReadAt(b, at)
+}
+
+// Hundreds of blocks go bad as a whole, so that nothing sets them apart from interrupted writes.
+func TestLargeDamageNearPowerCut(t *testing.T) {
+	t.Parallel()
+	const damaged, extentBytes = checkedBytes, 64 << 10
+	damage := func(v *cutVM, spared int) { // that many bytes of each extent stay intact
+		for at := 0; at < damaged; at += extentBytes {
+			v.overwrite(v.a, int64(at+spared), bytes.Repeat([]byte("rot!"), (extentBytes-spared)/4))
+		}
+	}
+	begin := func(t *testing.T, level string) *cutVM {
+		v := newCutVM(t, level)
+		for at := 0; at < damaged; at += extentBytes {
+			v.write(v.A, "db", at, blockBytes) // so that the cut voids the checksums of each extent
+		}
+		require.NoError(t, dialDisk(t, v.A).Flush())
+		time.Sleep(time.Second)
+		return v
+	}
+	requireSaved := func(v *cutVM) {
+		versions, files := v.savedOnA()
+		for at := 0; at < damaged; at += blockBytes {
+			require.True(v.t, bytes.Equal(v.data[at:][:blockBytes], versions[strconv.Itoa(at)]), "the block at %d is lost", at)
+		}
+		require.LessOrEqual(v.t, files, damaged/extentBytes, "each file takes flushes")
+		v.requireNoToDo()
+	}
+	for name, devices := range map[string]func(*cutVM) device.Opener{
+		"it is repaired":                  func(*cutVM) device.Opener { return device.System },
+		"it is repaired from a slow disk": func(v *cutVM) device.Opener { return slowReads{device.System, v.b} },
+	} {
+		daemontest.RunVirtual(t, name, func(t *testing.T) {
+			v := begin(t, "ha")
+			v.cut(v.A, v.B)
+			damage(v, blockBytes) // the last writes have no hint yet, so they could only be saved
+			v.B.Devices = devices(v)
+			v.A.PowerOn()
+			v.B.PowerOn()
+			v.settle()
+			v.awaitIntact(v.a, v.b)
+			v.requireNoToDo()
+		})
+	}
+	daemontest.RunVirtual(t, "a hole is repaired", func(t *testing.T) {
+		v := begin(t, "ha")
+		v.cut(v.A, v.B)
+		require.NoError(t, os.Truncate(v.a, damaged-extentBytes))
+		require.NoError(t, os.Truncate(v.a, int64(len(v.data))))
+		v.A.PowerOn()
+		v.read(damaged - extentBytes) // from now on the extent has only hints
+		v.B.PowerOn()
+		v.settle()
+		require.Equal(t, v.data[damaged-blockBytes:damaged], v.read(damaged-blockBytes))
+	})
+	daemontest.RunVirtual(t, "it is saved at ft", func(t *testing.T) {
+		v := begin(t, "ft")
+		v.cut(v.A, v.B)
+		damage(v, 0)
+		v.A.PowerOn()
+		v.B.PowerOn()
+		v.settle()
+		requireSaved(v)
+	})
+	daemontest.RunVirtual(t, "it is saved from an outdated copy", func(t *testing.T) {
+		v := begin(t, "ha")
+		v.cut(v.B)
+		v.A.Await(func(s *v1.StatusResponse) bool { return s.Vms[0].State == v1.VM_ONE_COPY })
+		v.write(v.A, "db", 0, blockBytes)
+		v.cut(v.A)
+		damage(v, 0)
+		v.A.PowerOn()
+		v.B.PowerOn()
+		v.settle()
+		requireSaved(v)
+	})
 }

@@ -2,6 +2,7 @@ package disk
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
 	"github.com/cespare/xxhash/v2"
@@ -18,6 +19,9 @@ import (
 
 // unknownHint is that of a block which had no checksum. No data matches it.
 const unknownHint = digestTag + 1
+
+// judgedBlocks is how many blocks a resync shows the referee at a time. Each result is kept, so even a slow host does not stall it.
+const judgedBlocks = 64
 
 // contradictsHint reports whether a block has a hint, and other data than that describes.
 func contradictsHint(sum, digest sums.Sum, block []byte) bool {
@@ -78,76 +82,137 @@ func (c *Copy) mayHaveDoubts(s span) bool {
 	return false
 }
 
+// hasHintsOfData reports whether the hints say that some blocks had other data than zeros.
+func (c *Copy) hasHintsOfData(s span) bool {
+	if c.noHints {
+		return false
+	}
+	known, hints, err := c.sums.readBoth(s)
+	if err != nil {
+		return true
+	}
+	var zeros [sums.Block]byte
+	for i, hint := range hints {
+		if hint&^digestTag != unknownHint && contradictsHint(known[i], hint, zeros[:]) {
+			return true
+		}
+	}
+	return false
+}
+
 // Doubt is a doubtful block.
 type Doubt struct {
 	Version
 	// Untouched says that nobody has read or written it since the copy was opened.
 	Untouched bool
+	// Other is the other copy's version, which the Referee fills in.
+	Other []byte
 
 	hint sums.Sum
 }
 
-// Vouches reports whether data is what the block had when it last got a checksum.
-func (d *Doubt) Vouches(data []byte) bool {
-	return len(data) == len(d.Data) && matchesHint(d.hint, data)
+// OtherMatchesHint reports whether the other copy's version is what the block had when it last got a checksum.
+func (d *Doubt) OtherMatchesHint() bool {
+	return len(d.Other) == len(d.Data) && matchesHint(d.hint, d.Other)
 }
 
-// Referee asks the other copy about doubtful blocks, and may call Overrule for them. needed says that the other copy's version is about to
-// be overwritten, so that the read fails with the Referee's error. Otherwise it goes on without an answer.
-type Referee func(c *Copy, doubts []Doubt, needed bool) error
+// Referee asks the other copy about doubtful blocks, which are in order, and may call Overrule for them. Unless it fails, their hints are
+// dropped. forResync says that the other copy's version is about to be overwritten, so that the read fails with the Referee's error.
+// Any other read goes on without an answer.
+type Referee func(c *Copy, doubts []Doubt, forResync bool) error
 
 // SetReferee must precede the first use of the copy by several goroutines.
 func (c *Copy) SetReferee(r Referee) { c.referee = r }
 
-// Overrule durably replaces a doubtful block with data for which its hint vouches, unless somebody has used it. It reports whether it did.
-func (c *Copy) Overrule(d *Doubt, data []byte) (bool, error) {
-	s, _, _ := c.span(d.At, len(d.Data))
+// Overrule durably gives some doubtful blocks the other copy's version. It needs at least one, and takes them in order. It returns those
+// that it has left alone, because that version does not match the hint or somebody has used the block.
+func (c *Copy) Overrule(doubts []Doubt) (left []Doubt, err error) {
+	first, last := doubts[0], doubts[len(doubts)-1]
+	size := last.At + int64(len(last.Data)) - first.At
+	s, _, _ := c.span(first.At, int(size))
 	c.busy.take(s)
 	defer c.busy.release(s)
-	if !d.Vouches(data) || !c.isUntouched(s.first) {
-		return false, nil
+	since := c.flusher.mark()
+	for _, d := range doubts {
+		if !d.OtherMatchesHint() || !c.isUntouched(d.At/sums.Block) {
+			left = append(left, d)
+		} else if err := c.writeTaken(d.At, sums.Data{Bytes: d.Other}, false); err != nil {
+			return nil, err
+		}
 	}
-	return true, c.writeTaken(d.At, sums.Data{Bytes: data}, true)
+	return left, c.syncRange(since, first.At, size)
 }
 
-// findDoubts returns the doubtful ones among some blocks that were read.
-func (c *Copy) findDoubts(s span, data []byte) (doubts []Doubt, err error) {
+// readIntact reads some blocks, and returns those that are not bad by their numbers. That is no use of them.
+func (c *Copy) readIntact(s span) (map[int64][]byte, error) {
+	data := make([]byte, min(c.head.Size, (s.last+1)*sums.Block)-s.first*sums.Block)
+	err := c.read(s, s.first*sums.Block, data, true)
+	bad, ok := recordedDamage(err)
+	if !ok {
+		return nil, err
+	}
+	blocks, number := map[int64][]byte{}, s.first
+	for block := range slices.Chunk(data, sums.Block) {
+		blocks[number] = block
+		number++
+	}
+	for _, one := range bad {
+		delete(blocks, one.block)
+	}
+	return blocks, nil
+}
+
+// findDoubts returns the doubtful ones among some blocks.
+func (c *Copy) findDoubts(s span) (doubts []Doubt, err error) {
+	blocks, err := c.readIntact(s)
+	if err != nil {
+		return nil, err
+	}
 	known, digests, err := c.sums.readBoth(s)
 	if err != nil {
 		return nil, err
 	}
 	bad := c.holes.within(s)
 	for i := range known {
-		number, block := s.first+int64(i), data[i*sums.Block:min(len(data), (i+1)*sums.Block)]
-		if _, isBad := bad[number]; !isBad && contradictsHint(known[i], digests[i], block) {
-			doubts = append(doubts, Doubt{Version{number * sums.Block, block}, c.isUntouched(number), digests[i]})
+		number := s.first + int64(i)
+		data := blocks[number]
+		if _, isBad := bad[number]; !isBad && data != nil && contradictsHint(known[i], digests[i], data) {
+			doubts = append(doubts, Doubt{Version: Version{number * sums.Block, data}, Untouched: c.isUntouched(number), hint: digests[i]})
 		}
 	}
 	return doubts, nil
 }
 
+// judge has the referee decide about the doubtful blocks of a span, and then drops their hints.
+func (c *Copy) judge(s span, forResync bool) error {
+	c.judging.take(s)
+	defer c.judging.release(s)
+	if !forResync && !c.anyUntouched(s) {
+		return nil
+	}
+	doubts, err := c.findDoubts(s)
+	if err != nil || len(doubts) == 0 {
+		return err
+	}
+	if c.referee != nil {
+		err = c.referee(c, doubts, forResync)
+	}
+	if !forResync { // the caller is about to use them, so no later answer may change them
+		for _, d := range doubts {
+			c.touch(span{d.At / sums.Block, d.At / sums.Block})
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return c.dropHints(s)
+}
+
 // judgeFirstUse has the referee look at the untouched blocks of a span before anybody gets their data, or builds on it. It leaves
 // errors to that use.
 func (c *Copy) judgeFirstUse(s span) {
-	if c.referee == nil || c.untouched.extents == nil || c.see(s) != nil || !c.mayHaveDoubts(s) {
-		return
-	}
-	c.judging.take(s)
-	defer c.judging.release(s)
-	if !c.anyUntouched(s) {
-		return
-	}
-	data := make([]byte, min(c.head.Size, (s.last+1)*sums.Block)-s.first*sums.Block)
-	if _, ok := recordedDamage(c.read(s, s.first*sums.Block, data, true)); !ok {
-		return
-	}
-	doubts, _ := c.findDoubts(s, data)
-	if doubts = slices.DeleteFunc(doubts, func(d Doubt) bool { return !d.Untouched }); len(doubts) == 0 {
-		return
-	}
-	_ = c.referee(c, doubts, false) // the hints stay for the resync
-	for _, d := range doubts {
-		c.touch(span{d.At / sums.Block, d.At / sums.Block})
+	if c.referee != nil && c.untouched.extents != nil && c.see(s) == nil && c.mayHaveDoubts(s) {
+		_ = c.judge(s, false) // without an answer, the hints stay for the resync
 	}
 }
 
@@ -164,25 +229,18 @@ func (c *Copy) judgeEdges(at int64, n int) {
 
 // readJudged is readWhole for a resync. The referee has seen the doubtful blocks of what it returns, and their hints are gone.
 func (c *Copy) readJudged(x uint32) (*extentRead, error) {
-	c.judging.take(c.blocksOf(x))
-	defer c.judging.release(c.blocksOf(x))
 	r, damage := c.readWhole(x)
 	if _, ok := recordedDamage(damage); !ok {
 		return r, damage
 	}
-	if !r.hinted {
-		c.noteHinted(x, false)
+	if !r.hinted && !c.mayHaveDoubts(r.blocks) {
 		return r, damage
 	}
-	doubts, err := c.findDoubts(r.blocks, r.data)
-	if err == nil && len(doubts) > 0 && c.referee != nil {
-		err = c.referee(c, doubts, true)
-	}
-	if err == nil {
-		err = c.dropHints(r.blocks)
-	}
-	if err != nil {
-		return r, err
+	// Even if nothing is doubtful now, a guest's read may have had a block replaced since readWhole.
+	for first := r.blocks.first; first <= r.blocks.last; first += judgedBlocks {
+		if err := c.judge(span{first, min(first+judgedBlocks-1, r.blocks.last)}, true); err != nil {
+			return r, err
+		}
 	}
 	c.noteHinted(x, false)
 	return c.readWhole(x)
@@ -204,35 +262,29 @@ func (c *Copy) dropHints(s span) error {
 	return c.sums.writeBoth(s.first, known, digests)
 }
 
-// Fingerprint has a hash of each sector of a block. Unlike a CRC, it also tells apart the versions of a sector that ends in its own.
-type Fingerprint [sums.Block / Sector]uint32
+// Fingerprint returns a hash of a block. Unlike a CRC, it also tells apart the versions of a block that ends in its own.
+func Fingerprint(block []byte) uint64 { return xxhash.Sum64(block) }
 
-// FingerprintOf returns that of a block, which may be short.
-func FingerprintOf(block []byte) (f Fingerprint) {
-	for i := range min(len(f), len(block)/Sector) {
-		f[i] = uint32(xxhash.Sum64(block[i*Sector:][:Sector]))
-	}
-	return f
-}
-
-// Distance returns in how many sectors two blocks differ.
-func (f Fingerprint) Distance(other Fingerprint) (sectors int) {
-	for i := range f {
-		if f[i] != other[i] {
-			sectors++
+// PeekBlocks returns blocks by their numbers, for another copy's referee. It leaves out those that are bad or do not exist. That is no use
+// of the blocks.
+func (c *Copy) PeekBlocks(numbers []int64) map[int64][]byte {
+	found, lastBlock := map[int64][]byte{}, (c.head.Size-1)/sums.Block
+	var nearby map[int64][]byte // one read serves a block and those that follow it
+	covered := span{0, -1}
+	for _, number := range numbers {
+		if number < 0 || number > lastBlock {
+			continue
+		}
+		if number < covered.first || number > covered.last {
+			covered = span{number, min(number+judgedBlocks-1, lastBlock)}
+			nearby, _ = c.readIntact(covered)
+		}
+		if nearby == nil { // a block among them cannot be read
+			alone, _ := c.readIntact(span{number, number})
+			maps.Copy(found, alone)
+		} else if data := nearby[number]; data != nil {
+			found[number] = data
 		}
 	}
-	return sectors
-}
-
-// PeekBlock returns a block for another copy's referee, or nil if it is bad or does not exist. That is no use of the block.
-func (c *Copy) PeekBlock(number int64) []byte {
-	if number < 0 || number > (c.head.Size-1)/sums.Block {
-		return nil
-	}
-	data := c.blockBuffer(number)
-	if c.read(span{number, number}, number*sums.Block, data, true) != nil {
-		return nil
-	}
-	return data
+	return found
 }

@@ -28,11 +28,12 @@ func TestOnlyAVouchedVersionOverrulesADoubtfulBlock(t *testing.T) {
 		if vouched {
 			offered = good
 		}
-		m.copy.SetReferee(func(c *Copy, doubts []Doubt, needed bool) error {
-			require.False(t, needed)
+		m.copy.SetReferee(func(c *Copy, doubts []Doubt, forResync bool) error {
+			require.False(t, forResync)
 			require.Len(t, doubts, 1)
-			replaced, err := c.Overrule(&doubts[0], offered)
-			require.Equal(t, vouched, replaced)
+			doubts[0].Other = offered
+			left, err := c.Overrule(doubts)
+			require.Equal(t, vouched, len(left) == 0)
 			return err
 		})
 		extent := make([]byte, 2*sums.Block)
@@ -50,14 +51,15 @@ func TestHintLastsUntilAResyncHasAnAnswer(t *testing.T) {
 
 	silence := errors.New("no answer")
 	asked, answer := 0, silence
-	m.copy.SetReferee(func(c *Copy, doubts []Doubt, needed bool) error {
+	m.copy.SetReferee(func(c *Copy, doubts []Doubt, forResync bool) error {
 		asked++
-		require.True(t, needed)
+		require.True(t, forResync)
 		require.Len(t, doubts, 1)
-		require.True(t, doubts[0].Vouches(good))
-		replaced, err := c.Overrule(&doubts[0], good)
+		doubts[0].Other = good
+		require.True(t, doubts[0].OtherMatchesHint())
+		left, err := c.Overrule(doubts)
 		require.NoError(t, err)
-		require.False(t, replaced, "a guest may have read the block in the last opening")
+		require.Len(t, left, 1, "a guest may have read the block in the last opening")
 		return answer
 	})
 	_, err := m.copy.ReadExtent(0)

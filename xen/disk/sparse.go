@@ -22,11 +22,12 @@ func mayBeBlank(table *sums.Sums, at, n int64) bool {
 	return table.Read(at/sums.Block, known) == nil && !slices.ContainsFunc(known, func(s sums.Sum) bool { return s != 0 && s != blankSum })
 }
 
-// SparseExtent is Sparse for a whole extent. Like a read, it clears the checksums of a blind one: Forget would do so while writes wait.
+// SparseExtent is Sparse for a whole extent. Like a read, it voids the checksums of a blind one: Forget would do so while writes wait.
+// A hole that contradicts its hints has to be read, so that the referee sees it.
 func (c *Copy) SparseExtent(x uint32) bool {
 	sector, n := c.extent(x)
 	s, _, _ := c.span(int64(sector)*Sector, n)
-	if !c.unallocated(x) || c.see(s) != nil {
+	if !c.unallocated(x) || c.see(s) != nil || c.hasHintsOfData(s) {
 		return false
 	}
 	c.scrub.noteChecksummed(x)

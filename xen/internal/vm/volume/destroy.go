@@ -41,11 +41,11 @@ func overwriteParts(permit mirror.Permit, c *disk.Copy, extent uint32, parts mod
 	return c.WriteParts(extent, parts, data)
 }
 
-func overruleBlock(permit mirror.Permit, c *disk.Copy, d *disk.Doubt, data []byte) (bool, error) {
+func overruleBlocks(permit mirror.Permit, c *disk.Copy, doubts []disk.Doubt) (left []disk.Doubt, err error) {
 	if err := permit.Check(); err != nil {
-		return false, err
+		return nil, err
 	}
-	return c.Overrule(d, data)
+	return c.Overrule(doubts)
 }
 
 // storeInJournal stores an entry for a recovery copy. whole says that it is the given extent.

@@ -1,6 +1,8 @@
 package volume
 
 import (
+	"archive/tar"
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -57,12 +59,36 @@ func (v *Volume) saveVersion(g *geometry, version disk.Version) (where, path str
 	return g.describe(version.At), path, v.store.saveDisputed(path, version.Data)
 }
 
-// saveInterrupted is saveVersion for data that needs no operator.
-func (v *Volume) saveInterrupted(g *geometry, version disk.Version) (where, path string, err error) {
-	if path = v.versionPath(g, version) + interruptedSuffix; !exists(path) {
-		err = v.store.saveDisputed(path, version.Data)
+// saveInterrupted is saveVersion for data that needs no operator. Several versions go into one tar archive, because each file takes flushes.
+func (v *Volume) saveInterrupted(g *geometry, versions []disk.Version) (where, path string, err error) {
+	content, suffix := versions[0], interruptedSuffix
+	if len(versions) > 1 {
+		suffix += ".tar"
+		if content.Data, err = v.archiveVersions(g, versions); err != nil {
+			return "", "", err
+		}
 	}
-	return g.describe(version.At), path, err
+	if path = v.versionPath(g, content) + suffix; !exists(path) {
+		err = v.store.saveDisputed(path, content.Data)
+	}
+	return g.describe(content.At), path, err
+}
+
+// archiveVersions returns a tar archive with the file that each version would have on its own.
+func (v *Volume) archiveVersions(g *geometry, versions []disk.Version) ([]byte, error) {
+	var archive bytes.Buffer
+	w := tar.NewWriter(&archive)
+	for _, version := range versions {
+		name := filepath.Base(v.versionPath(g, version)) + interruptedSuffix
+		if err := w.WriteHeader(&tar.Header{Name: name, Mode: 0o600, Size: int64(len(version.Data))}); err != nil {
+			return nil, err
+		}
+		if _, err := w.Write(version.Data); err != nil {
+			return nil, err
+		}
+	}
+	err := w.Close()
+	return archive.Bytes(), err
 }
 
 func (g *geometry) describe(at int64) string {

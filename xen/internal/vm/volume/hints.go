@@ -19,20 +19,16 @@ import (
 // After a power cut, a block that contradicts its voided checksum is doubtful. Before the guest first uses it, and before a resync
 // overwrites the other copy's version, the referee fetches that version if it differs:
 //
-//	the old checksum vouches for it, and the guest could have been booted from it   it wins, and this copy's version is saved
-//	otherwise                                                                       it is saved
+//	it matches the old checksum, and the guest could have been booted from it   it wins, and this copy's version is saved
+//	otherwise                                                                   it is saved
 //
 // Every power cut leaves such differences, and no record can tell them from damage without a sync for each write. So a to-do needs two
-// things: the difference looks like damage, and the other copy was in sync. An outdated copy differs by all later writes, so only those of
-// its versions are saved that look like damage.
+// things: the difference looks like damage, and the other copy was in sync.
 
 const (
 	// doubtsPerRequest bounds a BlockRequest.
 	doubtsPerRequest = 256
-	// mostInterrupted is how many differences an opening looks into that do not look like damage. Beyond that, the cut has evidently
-	// interrupted a guest that was writing much.
-	mostInterrupted = 256
-	// mostFlippedBytes is in how many bytes the versions of a block that looks damaged differ. Writes seldom change so few.
+	// mostFlippedBytes is the largest difference between two versions that looks like damage. Writes seldom change so few bytes.
 	mostFlippedBytes = 4
 
 	// refereePause is how long a guest's reads do not ask again after the other host has failed to answer.
@@ -45,8 +41,8 @@ var errUndecided = errors.New("doubtful blocks are still undecided")
 
 // DoubtfulBlock describes what the host that asks has in such a block.
 type DoubtfulBlock struct {
-	Number      int64            `json:"number"`
-	Fingerprint disk.Fingerprint `json:"fingerprint"`
+	Number      int64  `json:"number"`
+	Fingerprint uint64 `json:"fingerprint"`
 }
 
 // referee serves one opening of the copy. Any goroutine but the loop may call its methods.
@@ -55,14 +51,14 @@ type referee struct {
 	paired    bool          // both copies were in sync at the opening
 	ioTimeout time.Duration // the mirror's
 
-	interrupted  atomic.Int64 // differences so far that do not look like damage
+	savedBytes   atomic.Int64 // of the other copy's versions that need no operator
 	pausedUntil  atomic.Pointer[time.Time]
 	saidReplaced atomic.Bool
 	saidKept     atomic.Bool
 }
 
-// hearing is what the loop knows when the referee asks the other host.
-type hearing struct {
+// refereeView is what the loop knows when the referee asks the other host.
+type refereeView struct {
 	geometry
 	other  model.NodeID
 	common *model.CopyRecord // of this copy when it was opened; nil: the other one's versions must not win
@@ -70,9 +66,9 @@ type hearing struct {
 
 // judge is a disk.Referee. A guest's request may have to wait for a resync's call and then for its own, so both together must end before
 // the engine takes the disk for stalled.
-func (r *referee) judge(c *disk.Copy, doubts []disk.Doubt, needed bool) error {
+func (r *referee) judge(c *disk.Copy, doubts []disk.Doubt, forResync bool) error {
 	patience := r.ioTimeout / 4
-	if needed {
+	if forResync {
 		patience = r.ioTimeout / 2
 	} else if until := r.pausedUntil.Load(); until != nil && time.Now().Before(*until) {
 		return errUndecided
@@ -88,43 +84,45 @@ func (r *referee) judge(c *disk.Copy, doubts []disk.Doubt, needed bool) error {
 }
 
 func (r *referee) judgeBatch(ctx context.Context, c *disk.Copy, doubts []disk.Doubt) error {
-	h, reply, err := r.ask(ctx, doubts)
+	view, reply, err := r.ask(ctx, doubts)
 	if err != nil {
 		return err
 	}
-	permit := h.overrulePermit(r.v.node.Self(), reply.Record)
-	for i := range doubts {
-		other := reply.Versions[doubts[i].At/sums.Block]
-		if len(other) != len(doubts[i].Data) {
-			continue
-		}
-		if err := ctx.Err(); err != nil { // each decision takes several flushes
-			return err
-		}
-		if err := r.decide(c, h, permit, &doubts[i], other); err != nil {
-			return err
+	permit := view.overrulePermit(r.v.node.Self(), reply.Record)
+	var replaced, staying []disk.Doubt
+	for _, d := range doubts {
+		d.Other = reply.Versions[d.At/sums.Block]
+		switch {
+		case len(d.Other) != len(d.Data): // the other copy has the same data, or none
+		case permit.Check() == nil && d.Untouched && d.OtherMatchesHint():
+			replaced = append(replaced, d)
+		default:
+			staying = append(staying, d)
 		}
 	}
-	return nil
+	if len(replaced) > 0 {
+		staying = append(staying, r.overrule(c, &view.geometry, permit, replaced)...)
+	}
+	return r.keepOthers(ctx, &view.geometry, staying)
 }
 
-func (r *referee) ask(ctx context.Context, doubts []disk.Doubt) (*hearing, *BlockReply, error) {
+func (r *referee) ask(ctx context.Context, doubts []disk.Doubt) (*refereeView, *BlockReply, error) {
 	v := r.v
-	q := &BlockRequest{VM: v.env.ID, AnyDifference: r.paired && r.interrupted.Load() < mostInterrupted}
+	q := &BlockRequest{VM: v.env.ID}
 	for _, d := range doubts {
-		q.Doubts = append(q.Doubts, DoubtfulBlock{d.At / sums.Block, disk.FingerprintOf(d.Data)})
+		q.Doubts = append(q.Doubts, DoubtfulBlock{d.At / sums.Block, disk.Fingerprint(d.Data)})
 	}
 	for {
-		var h *hearing
-		if err := v.node.Do(func() { h = v.hearing() }); err != nil {
+		var view *refereeView
+		if err := v.node.Do(func() { view = v.refereeView() }); err != nil {
 			return nil, nil, err
 		}
-		if h == nil {
+		if view == nil {
 			return nil, nil, errors.New("its host is unreachable")
 		}
-		reply, err := v.store.cfg.FetchBlocks(ctx, h.other, q)
+		reply, err := v.store.cfg.FetchBlocks(ctx, view.other, q)
 		if err == nil {
-			return h, reply, nil
+			return view, reply, nil
 		}
 		if ctx.Err() != nil || !v.node.Sleep(refereeRetry) { // it may be opening its copy
 			r.pausedUntil.Store(new(time.Now().Add(refereePause)))
@@ -133,93 +131,106 @@ func (r *referee) ask(ctx context.Context, doubts []disk.Doubt) (*hearing, *Bloc
 	}
 }
 
-// hearing returns nil if there is no other copy to ask.
-func (v *Volume) hearing() *hearing {
+// refereeView returns nil if there is no other copy to ask.
+func (v *Volume) refereeView() *refereeView {
 	c, self := v.env.Config(), v.node.Self()
-	h := &hearing{geometry: v.geometry, other: c.Homes.Other(self)}
-	if heard, _ := v.node.Reach(); !c.Homes.Has(self) || !heard.Has(h.other) {
+	view := &refereeView{geometry: v.geometry, other: c.Homes.Other(self)}
+	if heard, _ := v.node.Reach(); !c.Homes.Has(self) || !heard.Has(view.other) {
 		return nil
 	}
 	if v.sourceState() != 0 && !v.offline.source { // the source of a VM that is off is only read
-		h.common = v.copy.common.record
+		view.common = v.copy.common.record
 	}
-	return h
+	return view
 }
 
 // overrulePermit is R11's proof with the roles exchanged: the other copy has all that was acknowledged on this one when it was opened.
-func (h *hearing) overrulePermit(self model.NodeID, other *model.CopyRecord) (permit mirror.Permit) {
-	if h.common == nil || other == nil || branchBefore(h.common, other) != h.common.Newest().ID {
+func (view *refereeView) overrulePermit(self model.NodeID, other *model.CopyRecord) (permit mirror.Permit) {
+	if view.common == nil || other == nil || branchBefore(view.common, other) != view.common.Newest().ID {
 		return permit
 	}
 	source := *other
 	source.Partial = false // its resync has not reached a block that is still doubtful
-	permit, _ = mirror.Gate(&model.Proof{Host: self, Copy: h.common, Source: &source})
+	permit, _ = mirror.Gate(&model.Proof{Host: self, Copy: view.common, Source: &source})
 	return permit
 }
 
-// decide takes the other copy's version of a doubtful block.
-func (r *referee) decide(c *disk.Copy, h *hearing, permit mirror.Permit, d *disk.Doubt, other []byte) error {
-	damaged := looksDamaged(d.Data, other)
-	if !damaged && (!r.paired || r.interrupted.Add(1) > mostInterrupted) {
-		return nil
-	}
-	if permit.Check() == nil && d.Untouched && d.Vouches(other) && r.overrule(c, h, permit, d, other) {
-		return nil
-	}
-	return r.keep(h, disk.Version{At: d.At, Data: other}, damaged && r.paired)
-}
-
-// overrule gives a doubtful block the other copy's version, and reports whether it did. The records cannot show that the other disk has
-// ignored a flush, so the version that loses is saved first.
-func (r *referee) overrule(c *disk.Copy, h *hearing, permit mirror.Permit, d *disk.Doubt, other []byte) bool {
+// overrule gives doubtful blocks the other copy's versions, and returns those for which it could not. The records cannot show that the
+// other disk has ignored a flush, so the versions that lose are saved first. Without space for that, the better version still wins.
+func (r *referee) overrule(c *disk.Copy, g *geometry, permit mirror.Permit, doubts []disk.Doubt) (left []disk.Doubt) {
 	v := r.v
-	where, path, err := v.saveInterrupted(&h.geometry, d.Version)
-	replaced := false
-	if err == nil {
-		replaced, err = overruleBlock(permit, c, d, other)
+	var own []disk.Version
+	for _, d := range doubts {
+		own = append(own, d.Version)
 	}
-	v.env.Failed("replace a doubtful block", err)
-	if err != nil || !replaced {
-		return false
+	where, path, saveErr := v.saveInterrupted(g, own)
+	v.env.Failed("save doubtful blocks", saveErr)
+	left, err := overruleBlocks(permit, c, doubts)
+	v.env.Failed("replace doubtful blocks", err)
+	if err != nil {
+		return doubts
 	}
-	if looksDamaged(d.Data, other) || !r.saidReplaced.Swap(true) {
+	if saveErr == nil && len(left) < len(doubts) && (slices.ContainsFunc(doubts, looksDamaged) || !r.saidReplaced.Swap(true)) {
 		v.node.Soon(func() { v.env.Say(events.DoubtReplaced, where, path) })
 	}
-	return true
+	return left
 }
 
-// keep saves the other copy's version of a doubtful block, unless that is zeros. If one that needs an operator cannot be saved, the resync
-// waits, as it would for space on its target.
-func (r *referee) keep(h *hearing, version disk.Version, needsOperator bool) error {
+// keepOthers saves the other copy's versions of doubtful blocks, except for zeros. If one that needs an operator cannot be saved, the
+// resync waits, as it would for space on its target.
+func (r *referee) keepOthers(ctx context.Context, g *geometry, doubts []disk.Doubt) error {
 	v := r.v
-	if device.IsBlank(version.Data) || exists(v.versionPath(&h.geometry, version)) {
-		return nil
-	}
-	if needsOperator {
-		where, path, err := v.saveVersion(&h.geometry, version)
-		v.env.Failed("save the other version of a doubtful block", err)
-		if err == nil {
+	var interrupted []disk.Version
+	for _, d := range doubts {
+		other := disk.Version{At: d.At, Data: d.Other}
+		switch {
+		case device.IsBlank(other.Data) || exists(v.versionPath(g, other)):
+		case !r.paired || !looksDamaged(d):
+			interrupted = append(interrupted, other)
+		case ctx.Err() != nil: // each file takes several flushes
+			return ctx.Err()
+		default:
+			where, path, err := v.saveVersion(g, other)
+			v.env.Failed("save the other version of a doubtful block", err)
+			if err != nil {
+				return err
+			}
 			v.node.Soon(func() { v.env.Say(events.DoubtKept, where, path) })
 		}
-		return err
 	}
-	where, path, err := v.saveInterrupted(&h.geometry, version)
-	v.env.Failed("save the other version of an interrupted write", err)
-	if err == nil && !r.saidKept.Swap(true) {
-		v.node.Soon(func() { v.env.Say(events.InterruptedKept, where, path) })
+	if len(interrupted) > 0 {
+		v.env.Failed("save the other versions of interrupted writes", r.keepInterrupted(g, interrupted))
 	}
 	return nil
 }
 
-// looksDamaged reports whether two versions of a block differ in only a few bytes of one sector.
-func looksDamaged(a, b []byte) bool {
-	flipped := 0
-	for i := range a {
-		if a[i] != b[i] {
-			flipped++
+// keepInterrupted saves versions that need no operator. An outdated copy can differ by all that a busy guest wrote just before the cut, so
+// they get at most half of the free space.
+func (r *referee) keepInterrupted(g *geometry, versions []disk.Version) error {
+	v, folder := r.v, r.v.store.cfg.Folder
+	saved := r.savedBytes.Add(int64(len(versions)) * sums.Block)
+	if room, err := v.store.space.Room(folder); err == nil && saved > room {
+		return errors.New("they have taken half of the free space in " + folder)
+	}
+	where, path, err := v.saveInterrupted(g, versions)
+	if err == nil && !r.saidKept.Swap(true) {
+		v.node.Soon(func() { v.env.Say(events.InterruptedKept, where, path) })
+	}
+	return err
+}
+
+// looksDamaged reports whether the two versions of a block differ in only a few bytes of one sector.
+func looksDamaged(d disk.Doubt) bool {
+	var flipped []int
+	for i := range d.Data {
+		if d.Data[i] == d.Other[i] {
+			continue
+		}
+		if flipped = append(flipped, i); len(flipped) > mostFlippedBytes {
+			return false
 		}
 	}
-	return flipped <= mostFlippedBytes && disk.FingerprintOf(a).Distance(disk.FingerprintOf(b)) == 1
+	return len(flipped) > 0 && flipped[0]/disk.Sector == flipped[len(flipped)-1]/disk.Sector
 }
 
 // answerDoubts answers another host's referee from the open copy. It is not for the loop.
@@ -228,15 +239,17 @@ func (v *Volume) answerDoubts(ctx context.Context, q *BlockRequest) (*BlockReply
 		return nil, errors.New("the request asks for too much at once")
 	}
 	reply := &BlockReply{Versions: map[int64][]byte{}}
+	var numbers []int64
+	for _, d := range q.Doubts {
+		numbers = append(numbers, d.Number)
+	}
 	var result <-chan error
 	if err := v.node.Do(func() {
 		trusted := v.copy.open != nil && !v.copy.open.Lost() && !v.node.Engine().StaleWhileOff(v.env.ID)
 		result = v.startDetached(func(c *disk.Copy) error {
+			own := c.PeekBlocks(numbers)
 			for _, d := range q.Doubts {
-				data := c.PeekBlock(d.Number)
-				sectors := d.Fingerprint.Distance(disk.FingerprintOf(data))
-				wanted := sectors == 1 || sectors > 1 && q.AnyDifference
-				if data != nil && wanted {
+				if data := own[d.Number]; data != nil && disk.Fingerprint(data) != d.Fingerprint {
 					reply.Versions[d.Number] = data
 				}
 			}

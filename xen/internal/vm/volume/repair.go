@@ -44,9 +44,8 @@ type BlockRequest struct {
 	Blocks []disk.BadBlock `json:"blocks,omitempty"`
 	// Extents asks a host whose copy is closed for their sums.
 	Extents []uint32 `json:"extents,omitempty"`
-	// Doubts asks a host whose copy is open for its Versions that differ in one sector, or with AnyDifference in more.
-	Doubts        []DoubtfulBlock `json:"doubts,omitempty"`
-	AnyDifference bool            `json:"anyDifference,omitempty"`
+	// Doubts asks a host whose copy is open for its Versions of those blocks, where they differ.
+	Doubts []DoubtfulBlock `json:"doubts,omitempty"`
 }
 
 // BlockReply answers a BlockRequest. It leaves out the blocks that the host cannot read.
