@@ -93,8 +93,8 @@ func supersedes(source, target *model.CopyRecord, host model.NodeID) bool {
 	return newest.Gen < source.Chosen && source.Over.Has(host)
 }
 
-// isFurtherOn reports whether a copy has acknowledged writes in its newest branch after the point at which another history left that, and
-// nobody has given them up.
+// isFurtherOn reports whether a copy went on in its newest branch beyond the end that another history has for that branch. If an operator's
+// choice ended it, those writes were given up, and do not count.
 func isFurtherOn(target *model.CopyRecord, end model.Fork) bool {
 	known := end.Progress != 0 && !planted.On(planted.DaemonIgnoresProgress)
 	return known && end.Progress < target.Common && end.ChosenOn == model.NoNode

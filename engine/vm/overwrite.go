@@ -106,8 +106,8 @@ func (v *VM) admitsStream(m *model.Message) bool {
 	return true
 }
 
-// opensLate reports whether the recovery copy has had a point from the sender of a MsgShipOpen since that was sent, as its progress shows.
-// A host from an image is behind too, but starts the VM in a new generation.
+// opensLate reports whether a MsgShipOpen was delayed, so that its progress is below that of a point which its sender has shipped since.
+// The progress of a host from an image is too low as well, but such a host starts the VM in a new generation.
 func (v *VM) opensLate(m *model.Message) bool {
 	r, source := &v.disk.record, model.ParseCopyRecord(m.Data)
 	behind := source != nil && source.Newest() == r.own.Newest() && source.Progress < r.own.Common

@@ -63,7 +63,8 @@ func (v *VM) reportProgress(m *model.Message) {
 	}
 }
 
-// commonForShipping returns the Common that a recovery copy is told. No other home has a private branch, so there it is what is stored here.
+// commonForShipping returns the Common that a recovery copy is told. In a private branch, which the other home does not have, that is the
+// count that is stored here.
 func (r *record) commonForShipping() uint64 {
 	if stored := r.progress.stored; r.own.Private && stored.branch == r.own.Newest().ID && stored.count > model.FirstProgress {
 		return stored.count
@@ -91,13 +92,13 @@ func (v *VM) reviewProgress() {
 	switch p := &r.progress; {
 	case !v.isPrimary():
 		next.Progress = max(next.Progress, theirs.count)
-	case p.due == 0 || theirs.count < next.Progress:
+	case p.due == 0 || theirs.count < next.Progress: // the guest is idle, or the secondary has yet to store the last count
 	case v.now() < p.nextAt:
 		v.lookAgain(p.nextAt)
 	default:
 		next.Progress++
 		p.nextAt = v.now().Add(countEvery)
-		if p.due > 1 || len(v.disk.mirror.Writes()) == 0 {
+		if p.due > 1 || len(v.disk.mirror.Writes()) == 0 { // the last count must come after all writes
 			p.due--
 		}
 	}

@@ -40,7 +40,7 @@ type record struct {
 
 	positions positions
 	progress  progress
-	wroteAt   model.Time // when the copy last took a write of the guest; 0: not in this life
+	wroteAt   model.Time // when the copy last took a write of the guest; 0: not in this incarnation
 }
 
 // read takes the record that an opening has found.

@@ -49,7 +49,8 @@ func (r *record) guestFenced() {
 	r.store(next)
 }
 
-// forgetHeard takes the hosts out of the record that have turned out to know of no choice. The copy is still in sync, so the log has none.
+// forgetHeard removes from Unheard and CutOff the hosts that are back, and whose log this one has applied. The copy here is still in sync,
+// so no operator has chosen theirs.
 func (r *record) forgetHeard() {
 	next := *r.own
 	next.Unheard &= r.node.Members().Hosts
