@@ -402,3 +402,25 @@ func TestLargeDamageNearPowerCut(t *testing.T) {
 		requireSaved(v)
 	})
 }
+
+// b stays off for so long that d takes its place, and its copy with the good block is deleted when it returns.
+func TestOldCopyOffersItsVersionsOfDoubtfulBlocks(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		v := newCutVM(t, "ha")
+		v.Join("d")
+		v.write(v.A, "db", 0, blockBytes)
+		require.NoError(t, dialDisk(t, v.A).Flush())
+		v.cut(v.A, v.B)
+		v.rot()
+		v.A.PowerOn()
+		time.Sleep(6 * time.Minute)
+		v.awaitRunning()
+		v.B.PowerOn()
+		v.eventually("the old copy is deleted", func() bool {
+			_, err := os.Stat(v.b)
+			return errors.Is(err, fs.ErrNotExist)
+		})
+		v.requireKept("8192", v.data[rottenAt:][:blockBytes])
+		v.awaitEvents(v.A, "writes-interrupted a")
+	})
+}

@@ -2,6 +2,7 @@ package disk
 
 import (
 	"cmp"
+	"errors"
 	"maps"
 	"slices"
 
@@ -121,6 +122,23 @@ func (d *Doubt) OtherMatchesHint() bool {
 // Any other read goes on without an answer.
 type Referee func(c *Copy, doubts []Doubt, forResync bool) error
 
+// ErrNewCopy is a Referee's answer if the other copy has never had the blocks. The read goes on, and the hints stay for JudgeExtent.
+var ErrNewCopy = errors.New("the other copy is new")
+
+// JudgeExtent has another Referee than the copy's own look at the doubtful blocks of an extent, as for a resync.
+func (c *Copy) JudgeExtent(x uint32, referee Referee) error {
+	if x >= c.head.Extents {
+		return nil
+	}
+	known, digests, err := c.sums.readBoth(c.blocksOf(x))
+	for i := range known {
+		if err == nil && digests[i] != 0 && !belongsTo(digests[i], known[i]) {
+			return c.judgeInSteps(c.blocksOf(x), referee)
+		}
+	}
+	return err
+}
+
 // SetReferee must precede the first use of the copy by several goroutines.
 func (c *Copy) SetReferee(r Referee) { c.referee = r }
 
@@ -184,7 +202,7 @@ func (c *Copy) findDoubts(s span) (doubts []Doubt, err error) {
 }
 
 // judge has the referee decide about the doubtful blocks of a span, and then drops their hints.
-func (c *Copy) judge(s span, forResync bool) error {
+func (c *Copy) judge(s span, referee Referee, forResync bool) error {
 	c.judging.take(s)
 	defer c.judging.release(s)
 	if !forResync && !c.anyUntouched(s) {
@@ -194,25 +212,38 @@ func (c *Copy) judge(s span, forResync bool) error {
 	if err != nil || len(doubts) == 0 {
 		return err
 	}
-	if c.referee != nil {
-		err = c.referee(c, doubts, forResync)
+	if referee != nil {
+		err = referee(c, doubts, forResync)
 	}
 	if !forResync { // the caller is about to use them, so no later answer may change them
 		for _, d := range doubts {
 			c.touch(span{d.At / sums.Block, d.At / sums.Block})
 		}
 	}
-	if err != nil {
+	switch {
+	case errors.Is(err, ErrNewCopy):
+		return nil
+	case err != nil:
 		return err
 	}
 	return c.dropHints(s)
+}
+
+// judgeInSteps is judge for a resync.
+func (c *Copy) judgeInSteps(s span, referee Referee) error {
+	for first := s.first; first <= s.last; first += judgedBlocks {
+		if err := c.judge(span{first, min(first+judgedBlocks-1, s.last)}, referee, true); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // judgeFirstUse has the referee look at the untouched blocks of a span before anybody gets their data, or builds on it. It leaves
 // errors to that use.
 func (c *Copy) judgeFirstUse(s span) {
 	if c.referee != nil && c.untouched.extents != nil && c.see(s) == nil && c.mayHaveDoubts(s) {
-		_ = c.judge(s, false) // without an answer, the hints stay for the resync
+		_ = c.judge(s, c.referee, false) // without an answer, the hints stay for the resync
 	}
 }
 
@@ -227,7 +258,7 @@ func (c *Copy) judgeEdges(at int64, n int) {
 	}
 }
 
-// readJudged is readWhole for a resync. The referee has seen the doubtful blocks of what it returns, and their hints are gone.
+// readJudged is readWhole for a resync. The referee has seen the doubtful blocks of what it returns.
 func (c *Copy) readJudged(x uint32) (*extentRead, error) {
 	r, damage := c.readWhole(x)
 	if _, ok := recordedDamage(damage); !ok {
@@ -237,10 +268,8 @@ func (c *Copy) readJudged(x uint32) (*extentRead, error) {
 		return r, damage
 	}
 	// Even if nothing is doubtful now, a guest's read may have had a block replaced since readWhole.
-	for first := r.blocks.first; first <= r.blocks.last; first += judgedBlocks {
-		if err := c.judge(span{first, min(first+judgedBlocks-1, r.blocks.last)}, true); err != nil {
-			return r, err
-		}
+	if err := c.judgeInSteps(r.blocks, c.referee); err != nil {
+		return r, err
 	}
 	c.noteHinted(x, false)
 	return c.readWhole(x)

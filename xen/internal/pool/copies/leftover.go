@@ -48,6 +48,10 @@ func (k *Keeper) eraseLeftover(ctx context.Context, t *task) (err error) {
 		source, err = k.Contents(ctx, host, t.vm.VM)
 		if isWhole(&source) || errors.Is(err, cluster.ErrUnsupported) {
 			complete := k.haveEveryBlock(ctx, &t.vm, runner.Successors(&t.vm, t.WasRecoveryCopy), t.heard)
+			if complete {
+				failure := t.volume.OfferVersions(ctx, sources)
+				complete = failure == nil || errors.Is(failure, cluster.ErrUnsupported)
+			}
 			return k.node.Do(func() { t.volume.EraseFor(t.vm.Gen, model.Proof{Source: source.Record, Incomplete: !complete}) })
 		}
 	}

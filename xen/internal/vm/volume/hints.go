@@ -50,6 +50,7 @@ type referee struct {
 	v         *Volume
 	paired    bool          // both copies were in sync at the opening
 	ioTimeout time.Duration // the mirror's
+	former    model.NodeID  // the host with an old copy that is asked in place of the other home, or NoNode
 
 	savedBytes   atomic.Int64 // of the other copy's versions that need no operator
 	pausedUntil  atomic.Pointer[time.Time]
@@ -88,6 +89,9 @@ func (r *referee) judgeBatch(ctx context.Context, c *disk.Copy, doubts []disk.Do
 	if err != nil {
 		return err
 	}
+	if reply.IsNew {
+		return disk.ErrNewCopy
+	}
 	permit := view.overrulePermit(r.v.node.Self(), reply.Record)
 	var replaced, staying []disk.Doubt
 	for _, d := range doubts {
@@ -114,7 +118,7 @@ func (r *referee) ask(ctx context.Context, doubts []disk.Doubt) (*refereeView, *
 	}
 	for {
 		var view *refereeView
-		if err := v.node.Do(func() { view = v.refereeView() }); err != nil {
+		if err := v.node.Do(func() { view = v.refereeView(r.former) }); err != nil {
 			return nil, nil, err
 		}
 		if view == nil {
@@ -132,7 +136,10 @@ func (r *referee) ask(ctx context.Context, doubts []disk.Doubt) (*refereeView, *
 }
 
 // refereeView returns nil if there is no other copy to ask.
-func (v *Volume) refereeView() *refereeView {
+func (v *Volume) refereeView(former model.NodeID) *refereeView {
+	if former != model.NoNode {
+		return &refereeView{geometry: v.geometry, other: former}
+	}
 	c, self := v.env.Config(), v.node.Self()
 	view := &refereeView{geometry: v.geometry, other: c.Homes.Other(self)}
 	if heard, _ := v.node.Reach(); !c.Homes.Has(self) || !heard.Has(view.other) {
@@ -233,7 +240,7 @@ func looksDamaged(d disk.Doubt) bool {
 	return len(flipped) > 0 && flipped[0]/disk.Sector == flipped[len(flipped)-1]/disk.Sector
 }
 
-// answerDoubts answers another host's referee from the open copy. It is not for the loop.
+// answerDoubts answers another host's referee from the open copy, or from an old one. It is not for the loop.
 func (v *Volume) answerDoubts(ctx context.Context, q *BlockRequest) (*BlockReply, error) {
 	if len(q.Doubts) > doubtsPerRequest {
 		return nil, errors.New("the request asks for too much at once")
@@ -245,6 +252,13 @@ func (v *Volume) answerDoubts(ctx context.Context, q *BlockRequest) (*BlockReply
 	}
 	var result <-chan error
 	if err := v.node.Do(func() {
+		if v.copy.open == nil && !v.env.Config().Hosts().Has(v.node.Self()) {
+			result = v.opener.withClosed(func(c *disk.Closed) error {
+				reply.fillVersions(c, q.Doubts)
+				return nil
+			})
+			return
+		}
 		trusted := v.copy.open != nil && !v.copy.open.Lost() && !v.node.Engine().StaleWhileOff(v.env.ID)
 		result = v.startDetached(func(c *disk.Copy) error {
 			own := c.PeekBlocks(numbers)
@@ -253,7 +267,9 @@ func (v *Volume) answerDoubts(ctx context.Context, q *BlockRequest) (*BlockReply
 					reply.Versions[d.Number] = data
 				}
 			}
-			if record := v.opener.record.get(); trusted && !record.ranWithCheckpoints() {
+			record := v.opener.record.get()
+			reply.IsNew = record.Partial && len(record.History) == 0 && record.Since == 0
+			if trusted && !record.ranWithCheckpoints() {
 				reply.Record = &record.CopyRecord
 			}
 			return nil

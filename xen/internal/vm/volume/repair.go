@@ -44,8 +44,11 @@ type BlockRequest struct {
 	Blocks []disk.BadBlock `json:"blocks,omitempty"`
 	// Extents asks a host whose copy is closed for their sums.
 	Extents []uint32 `json:"extents,omitempty"`
-	// Doubts asks a host whose copy is open for its Versions of those blocks, where they differ.
+	// Doubts asks a host for its Versions of those blocks, where they differ.
 	Doubts []DoubtfulBlock `json:"doubts,omitempty"`
+	// Former has an old copy that is about to be deleted. It asks a home to send it the Doubts about its Marked extents.
+	Former model.NodeID `json:"former,omitempty"`
+	Marked []uint32     `json:"marked,omitempty"`
 }
 
 // BlockReply answers a BlockRequest. It leaves out the blocks that the host cannot read.
@@ -57,6 +60,8 @@ type BlockReply struct {
 	// Versions answers Doubts, by number. Record is that of the copy with them, or nil if it proves nothing.
 	Versions map[int64][]byte  `json:"versions,omitempty"`
 	Record   *model.CopyRecord `json:"record,omitempty"`
+	// IsNew says that the copy is still getting its first data, so that its Versions mean nothing.
+	IsNew bool `json:"isNew,omitempty"`
 
 	unproven []disk.Version // of those in Different that may be current all the same
 }

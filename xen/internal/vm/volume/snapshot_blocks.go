@@ -17,6 +17,9 @@ import (
 
 // SupplyBlocks is ReadBlocks, but looks in this host's snapshots for the blocks that its copy lacks.
 func (v *Volume) SupplyBlocks(ctx context.Context, q *BlockRequest) (*BlockReply, error) {
+	if q.Former != model.NoNode {
+		return &BlockReply{}, v.judgeWithOldCopy(ctx, q.Former, q.Marked)
+	}
 	if q.Doubts != nil {
 		return v.answerDoubts(ctx, q)
 	}

@@ -1,0 +1,94 @@
+package volume
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"holdfast/engine/model"
+	"holdfast/xen/disk"
+	"holdfast/xen/disk/sums"
+)
+
+// A host that stays off after a power cut is replaced, so no resync ever asks its copy about doubtful blocks. Their hints therefore
+// outlast the first copy to the new host, and the old copy has the homes ask it before it is deleted. The extents in its own write
+// intent are those in which the cut has voided their checksums.
+
+const (
+	// markedPerRequest bounds a BlockRequest.
+	markedPerRequest = 64
+	// mostMarked bounds the work before a deletion. It is several times the write intent of a copy that was in sync.
+	mostMarked = 4096
+)
+
+// OfferVersions has some hosts save what the old copy here has in their doubtful blocks. After an error, the copy must stay for another
+// attempt. It is not for the loop.
+func (v *Volume) OfferVersions(ctx context.Context, hosts model.NodeSet) error {
+	var marked []uint32
+	opened := v.opener.withClosed(func(c *disk.Closed) error {
+		for x, ok := c.Marked().Next(0); ok && len(marked) < mostMarked; x, ok = c.Marked().Next(x + 1) {
+			marked = append(marked, x)
+		}
+		return nil
+	})
+	select {
+	case err := <-opened:
+		if err != nil {
+			return nil // a copy that cannot be read has nothing to offer
+		}
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	for host := range hosts.All() {
+		for batch := range slices.Chunk(marked, markedPerRequest) {
+			if _, err := v.store.cfg.FetchBlocks(ctx, host, &BlockRequest{VM: v.env.ID, Former: v.node.Self(), Marked: batch}); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// judgeWithOldCopy answers OfferVersions. The old copy is outdated, so its versions are only saved. It is not for the loop.
+func (v *Volume) judgeWithOldCopy(ctx context.Context, former model.NodeID, extents []uint32) error {
+	if len(extents) > markedPerRequest {
+		return errors.New("the request asks for too much at once")
+	}
+	var result <-chan error
+	if err := v.node.Do(func() {
+		r := &referee{v: v, former: former, ioTimeout: v.node.Settings().Mirror.IOTimeout}
+		result = v.startDetached(func(c *disk.Copy) error {
+			for _, x := range extents {
+				if err := c.JudgeExtent(x, r.judge); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+	}); err != nil {
+		return err
+	}
+	select {
+	case err := <-result:
+		if errors.Is(err, errNotOpen) {
+			return nil // a VM that is off must not keep its old copies for good
+		}
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// fillVersions answers doubts from a closed copy.
+func (r *BlockReply) fillVersions(c *disk.Closed, doubts []DoubtfulBlock) {
+	for _, d := range doubts {
+		if d.Number < 0 || d.Number > (c.Size()-1)/sums.Block {
+			continue
+		}
+		at := d.Number * sums.Block
+		data := make([]byte, min(sums.Block, c.Size()-at))
+		if _, err := c.ReadAt(data, at); err == nil && disk.Fingerprint(data) != d.Fingerprint {
+			r.Versions[d.Number] = data
+		}
+	}
+}
