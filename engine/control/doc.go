@@ -115,7 +115,8 @@
 // The limits:
 //
 //   - The peer that confirms must know. Suppose that only one member knew, told nobody, and is gone at that moment.
-//     Then nobody can notice that a disk went back.
+//     Then nobody can notice that a disk went back. The others may then commit other entries in place of the forgotten ones.
+//     The member that knew starts over when it returns, as after an override, but first lets them learn what it remembers.
 //   - The sender of a vote or acknowledgement may forget it while it is on its way. So a node drops messages from
 //     earlier lives of a member, once it has heard a later one. It compares model.Message.Incarnation, and for a
 //     message that was passed on model.Message.ID, the author's life.

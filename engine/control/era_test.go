@@ -278,3 +278,35 @@ func TestOverrideOfARestoredMember(t *testing.T) {
 		})
 	}
 }
+
+// A member from an image leads beside one that was off. The third one knows better, and hears the leader before the leader hears it.
+func TestUnnoticedRestoreKeepsAMajority(t *testing.T) {
+	w := newWorld(t, 3)
+	w.settled()
+	restored, knowing, absent := w.members[0], w.members[1], w.members[2]
+	w.crash(absent)
+	image := slices.Clone(restored.history)
+	for i := range 10 {
+		w.propose(restored, fmt.Sprint("forgotten ", i))
+	}
+	w.crash(restored)
+	w.crash(knowing)
+	w.start(restored, image)
+	w.start(absent, absent.history)
+	w.until("the restored member leads", func() bool { return w.leader() == restored })
+	w.propose(restored, "in their place")
+
+	w.start(knowing, knowing.history)
+	w.heartbeat(restored, knowing)
+	restored.log.Heard(w.now, knowing.id)
+	for knowing.log.contradictedIn == 0 && !knowing.log.Amnesia() {
+		w.advance(10 * time.Millisecond)
+		for len(w.bag) > 0 && !knowing.log.Amnesia() {
+			w.deliver(0, false)
+		}
+	}
+	w.heartbeat(knowing, restored)
+	w.drain(restored)
+	require.True(t, restored.log.Amnesia())
+	w.propose(knowing, "last")
+}

@@ -50,6 +50,10 @@ type Log struct {
 	held             [model.MaxNode + 1]*pb.Message // pre-votes asked for while the leader seemed alive
 	relays           []relay
 
+	// The last term whose leader has contradicted what is committed here, and when it first did.
+	contradictedIn uint64
+	contradictedAt model.Time
+
 	bornIn, ackedIn     uint64 // the terms that this life began in, and in which it acknowledged entries last
 	probation           bool
 	needState, needBase bool                    // something is to be persisted

@@ -96,6 +96,19 @@ func (l *Log) overruledBy(m *pb.Message) bool {
 	return false
 }
 
+// leaderMayResign reports whether it is too early to start over for the leader of a term that has contradicted this member. Without an
+// override, that leader was elected by a member whose disk went back unnoticed, which may be the leader itself. This member's heartbeats
+// can reveal that, and that member then stops voting. If this one had emptied its log by then, no majority might be left.
+func (l *Log) leaderMayResign(term uint64) bool {
+	if overridden(l.lastTerm(), term) {
+		return false
+	}
+	if l.contradictedIn != term {
+		l.contradictedIn, l.contradictedAt = term, l.now
+	}
+	return l.now.Sub(l.contradictedAt) < l.cfg.ElectionTimeout
+}
+
 // contradicts reports whether the entry at index, committed here, is not of term.
 // Of an entry that was compacted only a bound of its term is known.
 func (l *Log) contradicts(index, term uint64) bool {

@@ -98,6 +98,9 @@ func (l *Log) admit(m *pb.Message) bool {
 			return false
 		}
 		if l.overruledBy(m) {
+			if l.leaderMayResign(m.GetTerm()) {
+				return false
+			}
 			l.startOver(m.GetTerm())
 		}
 	}
