@@ -18,7 +18,7 @@ has_systemd() { [ -d /run/systemd/system ]; }
 # a guest's data: disks.folder and a guest's images can have any name.
 state_files() {
 	find "$state/" -mindepth 1 -maxdepth 1 \( ! -type d -o -empty \) -regextype posix-extended -regex \
-		'.*/((earlier-)?(identity\.json|log|events|recovery-times|notifications\.json|sessions\.json|remote-certificate\.pem|life|lock|overridden\.json|claims\.json|promises-[^/]*|baseline-[^/]*|copies-mounted|copies-filesystem\.json|clone|watchdog|enabled|kit\.iso|\.qualify-(kernel|ramdisk|state-blocks|guest-[^/]*)))?(\.new(-[^/]*)?)?' "$@"
+		'.*/((earlier-)?(identity\.json|log|events|recovery-times|notifications\.json|sessions\.json|remote-certificate\.pem|life|lock|overridden\.json|power-cycle\.json|claims\.json|promises-[^/]*|baseline-[^/]*|copies-mounted|copies-filesystem\.json|clone|watchdog|enabled|kit\.iso|\.qualify-(kernel|ramdisk|state-blocks|guest-[^/]*)))?(\.new(-[^/]*)?)?' "$@"
 }
 
 # A host's daemon needs root, so under the witness's package the host would stay out of its pool.
