@@ -223,7 +223,7 @@ func TestGuestIsPoweredOffAndNotDestroyed(t *testing.T) {
 		succeeds(t, g.A, "destination", "add", "nas", folder, "--when-ready")
 		succeeds(t, g.A, "backup", "db", filepath.Join(folder, "db.tar"))
 		for _, command := range []string{"stop db", "config db memory=2M --restart", "snapshot revert db good", "restore db db.tar --from nas"} {
-			said := succeeds(t, g.A, strings.Fields(command+" --dry-run")...)
+			said := succeeds(t, g.A, strings.Fields(command+" --timeout 1m --dry-run")...)
 			require.Contains(t, said, "is powered off if that takes more than a minute")
 			require.NotContains(t, said, "destroy")
 		}

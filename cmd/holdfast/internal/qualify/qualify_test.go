@@ -238,6 +238,7 @@ func TestHostsCompleteAnInterruptedDeletion(t *testing.T) {
 			Order: &v1.DoRequest_Forget{Forget: vm}, Confirm: vm.Vm, Expect: vmOf(w.A.Status(), vm.Vm).Revision,
 		}))
 		require.DirExists(t, w.A.Copies(vm.Vm)+".released")
+		require.NoError(t, os.RemoveAll(filepath.Join(w.A.Copies(vm.Vm), "../../forgotten")), "a deletion saves no configuration")
 		other := w.A.Copies("qualify-pvh-mine") + ".released"
 		require.NoError(t, os.Mkdir(other, 0o700))
 		w.B.Stop()
