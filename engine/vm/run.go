@@ -153,6 +153,10 @@ func (v *VM) checkLocal() bool {
 	case v.cfg.DiskOnly && v.pairing.primary.Checkpoints():
 		v.attachMemory() // the other copy holds writes back and cannot serve the guest, so it goes on as at ft
 		return false
+	case level == model.LevelFT && v.cfg.Off:
+		v.disk.sayBroken()
+		v.endGuest() // a VM that is off does not fail over, so its guest would wait for its disk for ever
+		return false
 	case level == model.LevelFT || v.switching() && !v.pairing.troubled():
 		v.disk.sayBroken()
 		v.cannotRun(true) // the instance stays until the log has the other home go on: that may be lost just now
