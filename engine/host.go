@@ -38,6 +38,8 @@ func (h host) Fault(part pool.Part)               { h.fault(part) }
 func (h host) Leased() bool                       { return h.lease.Valid() }
 func (h host) Renewed(id model.NodeID) model.Time { return h.renewals[id] }
 
+func (h host) HearsQuorum() bool { return h.Decides() && h.log.Quorate() }
+
 func (h host) CaughtUpWith(id model.NodeID) bool {
 	pos, _ := h.log.KnownByEra(id)
 	return h.log.SameEra(pos) && h.log.Applied() >= pos.Index

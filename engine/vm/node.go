@@ -32,8 +32,8 @@ type Node interface {
 	Link(model.NodeID) model.Link
 	// Able returns the members that answer, this one included.
 	Able() model.NodeSet
-	// Decides reports whether this node hears a quorum.
-	Decides() bool
+	// HearsQuorum reports whether this node itself hears most voters. The word of another member that does may be many seconds old.
+	HearsQuorum() bool
 	// CaughtUpWith reports whether this node has applied all of the log that a member is known to have.
 	CaughtUpWith(model.NodeID) bool
 	// Dazed reports whether this node has just stood still for so long that the pool may have gone on without it.

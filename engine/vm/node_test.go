@@ -79,7 +79,7 @@ func (n *node) Vouched(model.NodeID) bool        { return false }
 func (n *node) Denied(model.NodeID) bool         { return false }
 func (n *node) Link(model.NodeID) model.Link     { return model.LinkA1 }
 func (n *node) Able() model.NodeSet              { return n.members.Hosts }
-func (n *node) Decides() bool                    { return true }
+func (n *node) HearsQuorum() bool                { return true }
 func (n *node) CaughtUpWith(model.NodeID) bool   { return true }
 func (n *node) Dazed() bool                      { return false }
 func (n *node) NIC() bool                        { return true }

@@ -14,7 +14,7 @@ func (r *record) noteUnheard(next model.CopyRecord) (_ model.CopyRecord, changed
 		return next, false
 	}
 	next.Unheard |= silent
-	if !r.node.Decides() {
+	if !r.node.HearsQuorum() {
 		next.CutOff |= silent
 	}
 	return next, next.Unheard != r.own.Unheard || next.CutOff != r.own.CutOff
