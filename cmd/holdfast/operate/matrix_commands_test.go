@@ -121,7 +121,10 @@ var matrixCommands = []*matrixCommand{
 		effect: ofDB(func(db *v1.VM) bool { return listsSnapshot(db, "now") }),
 	},
 	{name: "restore", request: `"restore": {"vm": "db"}`, line: "restore db {dir}/first.tar --confirm db", via: "b", consequence: replacesDB},
-	{name: "restore on a", request: `"restore": {"vm": "db"}`, line: "restore db {dir}/first.tar --confirm db", via: "a", consequence: replacesDB},
+	{
+		name: "restore on a", via: "a", consequence: replacesDB, // a restore that has stalled leaves no disks to keep
+		request: `"restore": {"vm": "db", "discardPresent": true}`, line: "restore db {dir}/first.tar --discard-present --confirm db",
+	},
 	{
 		name: "restore_backup", consequence: replacesDB,
 		request: `"restoreBackup": {"vm": "db", "destination": "nas", "backup": "first.tar"}, "confirm": "db"`,
