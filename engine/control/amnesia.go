@@ -1,6 +1,7 @@
 package control
 
 import (
+	"go.etcd.io/raft/v3"
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"holdfast/engine/model"
@@ -122,6 +123,23 @@ func (l *Log) PeerAmnesia(now model.Time, node model.NodeID) {
 	if l.mayCampaign() {
 		l.campaign(now)
 	}
+}
+
+// leastSkippedTerms is more than the elections that an image usually misses. Up to as many again are skipped at random.
+const leastSkippedTerms = 128
+
+// skipTerms moves an election that this member has just begun to a later term, if it was away and a voter still is. That voter may have
+// decided in the next terms, with a member that has since forgotten it. A second leader in one of those terms would write other entries
+// with the same index and term, and nobody could ever tell the two logs apart.
+func (l *Log) skipTerms() {
+	absent := l.Voters() &^ l.heard.With(l.cfg.ID)
+	if !l.wasAway || absent.Empty() || l.node.BasicStatus().RaftState != raft.StateCandidate {
+		return
+	}
+	l.wasAway = false
+	l.raiseTerm(l.role.term + uint64(l.jitter(leastSkippedTerms)))
+	// This makes raft campaign without a pre-vote, which has just been won.
+	l.step(&pb.Message{Type: pb.MsgTimeoutNow.Enum(), From: new(uint64(l.cfg.ID)), Term: new(l.role.term)})
 }
 
 // raiseTerm makes raft a follower without a leader in a higher term. Raft does so for every message of a higher term,

@@ -123,6 +123,9 @@ func (l *Log) must(err error) {
 // cut or bad line between two members does not cost the pool its leader.
 func (l *Log) send(out *model.Effects, messages []*pb.Message) {
 	for _, m := range messages {
+		if m.GetType() == pb.MsgVote && m.GetTerm() < l.role.term {
+			continue // skipTerms has replaced it
+		}
 		if m.GetType() == pb.MsgAppResp && !m.GetReject() {
 			l.ackedIn = m.GetTerm()
 		}

@@ -310,3 +310,25 @@ func TestUnnoticedRestoreKeepsAMajority(t *testing.T) {
 	require.True(t, restored.log.Amnesia())
 	w.propose(knowing, "last")
 }
+
+// The lost history had an election too. If the second one had the same term, raft would take the two logs for equal.
+func TestElectionsOfAForkHaveDifferentTerms(t *testing.T) {
+	w := newWorld(t, 3)
+	w.settled()
+	absent := w.leader()
+	others := slices.DeleteFunc(slices.Clone(w.members), func(m *member) bool { return m == absent })
+	knowing, restored := others[0], others[1]
+	image := slices.Clone(restored.history)
+	w.crash(absent)
+	w.propose(knowing, "forgotten")
+	w.crash(restored)
+	w.crash(knowing)
+
+	w.start(restored, image)
+	w.start(absent, absent.history)
+	w.propose(absent, "in its place")
+	w.start(knowing, knowing.history)
+	w.propose(absent, "last")
+	w.until("all have one history", func() bool { return knowing.log.has(knowing, "in its place") })
+	require.False(t, knowing.log.has(knowing, "forgotten"))
+}

@@ -56,6 +56,7 @@ type Log struct {
 
 	bornIn, ackedIn     uint64 // the terms that this life began in, and in which it acknowledged entries last
 	probation           bool
+	wasAway             bool                    // it has started or lost its quorum since it last had a leader; see skipTerms
 	needState, needBase bool                    // something is to be persisted
 	reset               bool                    // the state machine is to begin anew
 	alone               func(era uint64) []byte // ForceAlone was called: what to record; nil: it was not
@@ -113,7 +114,7 @@ func New(cfg Config, store Store) (*Log, error) {
 		l.records.position, l.records.promised = l.state.peak, l.state.promised()
 	}
 	l.probation = l.Voters() != model.Nodes(cfg.ID)
-	l.bornIn = l.state.term
+	l.bornIn, l.wasAway = l.state.term, !fresh
 	l.knownInEra = l.state.known
 	return l, nil
 }

@@ -41,6 +41,7 @@ func (l *Log) Receive(now model.Time, from model.NodeID, life uint64, data []byt
 	}
 	if l.admit(m) {
 		l.step(m)
+		l.skipTerms()
 	}
 	return nil
 }

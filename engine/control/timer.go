@@ -118,6 +118,7 @@ func (l *Log) Wake(now model.Time) {
 // restarted. It is Overdue, and does not count for Quorate any more.
 func (l *Log) Suspect(now model.Time, node model.NodeID) {
 	l.heard = l.heard.Without(node)
+	l.wasAway = l.wasAway || !l.Quorate()
 	l.Overdue(now, node)
 }
 
@@ -211,6 +212,7 @@ func (l *Log) settle() {
 // touch notes a sign of life from the leader.
 func (l *Log) touch() {
 	l.contact, l.lost = l.now, false
+	l.wasAway = l.wasAway && !l.Quorate()
 	l.campaignAt = l.now.Add(l.jitter(l.cfg.ElectionTimeout))
 }
 
