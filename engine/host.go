@@ -38,7 +38,10 @@ func (h host) Fault(part pool.Part)               { h.fault(part) }
 func (h host) Leased() bool                       { return h.lease.Valid() }
 func (h host) Renewed(id model.NodeID) model.Time { return h.renewals[id] }
 
-func (h host) HearsQuorum() bool { return h.Decides() && h.log.Quorate() }
+func (h host) HearsQuorum() bool {
+	voters, heard := h.log.Voters(), h.hears()&h.near.With(h.cfg.ID)
+	return h.Decides() && 2*(voters&heard).Len() > voters.Len()
+}
 
 func (h host) CaughtUpWith(id model.NodeID) bool {
 	pos, _ := h.log.KnownByEra(id)

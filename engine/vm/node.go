@@ -32,7 +32,7 @@ type Node interface {
 	Link(model.NodeID) model.Link
 	// Able returns the members that answer, this one included.
 	Able() model.NodeSet
-	// HearsQuorum reports whether this node itself hears most voters. The word of another member that does may be many seconds old.
+	// HearsQuorum reports whether this node itself hears most voters, and would miss them at once. It takes long to miss a far member.
 	HearsQuorum() bool
 	// CaughtUpWith reports whether this node has applied all of the log that a member is known to have.
 	CaughtUpWith(model.NodeID) bool
