@@ -75,7 +75,7 @@ var catch = map[planted.Bug]struct {
 	planted.PointUncommitted:    {"dr/promoted-while-shipping", []string{"R6"}},
 	planted.JournalReversed:     {"dr/lossy-link", []string{"R6"}},
 	planted.FailBackEarly:       {"dr/fail-back-slow-disk", []string{"R5"}},
-	planted.ImageTrusted:        {"image/secondary-ha", []string{"R7"}},
+	planted.ImageTrusted:        {"image/only-copy", []string{"R5"}},
 	planted.RivalOverwritten:    {"found/rival-overrides-recovery-copy", []string{"R5"}},
 	planted.ReleaseBothEpochs:   {"ft/overlap-power-loss", []string{"R1"}},
 
