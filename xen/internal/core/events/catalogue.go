@@ -148,7 +148,7 @@ var (
 )
 
 // Overridden is reported by package overrides.
-var Overridden = composed("overridden", Critical, "A quorum override has dropped a VM, brought a removed one back, or undone a change to one.")
+var Overridden = composed("overridden", Critical, "A quorum override or an undetected restore has dropped a VM, brought a removed one back, or undone a change to one.")
 
 // Events about running VMs.
 var (

@@ -67,11 +67,11 @@ var (
 	NameUnusable     = define("NAME_UNUSABLE", "Xen cannot boot {vm} under its name. Restore a backup under another one.").resolvedBy("backup {vm} FILE")
 	Duplicate        = define("DUPLICATE", "{vm} has the name or a device of another VM. Stop it first.").resolvedBy("forget {vm} --force")
 	DuplicatePending = define("DUPLICATE_PENDING", "The pending configuration of {vm} has a device of another VM.").resolvedBy("config {vm} --discard")
-	Dropped          = define("DROPPED", "An override has dropped {vm} from the pool.").resolvedBy("protect {vm} LEVEL --from FILE --boot")
-	DroppedEarlier   = define("DROPPED_EARLIER", "{vm} may lack writes of an earlier VM of its name, which an override has dropped.").resolvedBy("clear")
-	Revived          = define("REVIVED", "An override has brought back {vm}, which had been removed.").resolvedBy("clear")
-	RolledBack       = define("ROLLED_BACK", "An override may have undone changes to {vm}.").resolvedBy("clear")
-	SettingsUndone   = define("SETTINGS_UNDONE", "An override may have undone changes to the pool's settings, policies, users or members.").resolvedBy("clear")
+	Dropped          = define("DROPPED", "An override or an undetected restore has dropped {vm} from the pool.").resolvedBy("protect {vm} LEVEL --from FILE --boot")
+	DroppedEarlier   = define("DROPPED_EARLIER", "{vm} may lack writes of an earlier VM of its name, which an override or an undetected restore has dropped.").resolvedBy("clear")
+	Revived          = define("REVIVED", "An override or an undetected restore has brought back {vm}, which had been removed.").resolvedBy("clear")
+	RolledBack       = define("ROLLED_BACK", "An override or an undetected restore may have undone changes to {vm}.").resolvedBy("clear")
+	SettingsUndone   = define("SETTINGS_UNDONE", "An override or an undetected restore may have undone changes to the pool's settings, policies, users or members.").resolvedBy("clear")
 )
 
 // To-dos about the copies of disks.

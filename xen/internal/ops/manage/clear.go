@@ -2,6 +2,7 @@ package manage
 
 import (
 	"context"
+	"slices"
 
 	"holdfast/engine/model"
 	"holdfast/xen/internal/core/events"
@@ -18,12 +19,16 @@ func (m *core) planClear(request) (*plan, error) {
 	if len(changes) == 0 {
 		return p, nil
 	}
-	var vms []string
+	var vms, causes []string
 	for _, change := range changes {
 		vms = append(vms, change.Name)
+		if !slices.Contains(causes, change.Cause()) {
+			causes = append(causes, change.Cause())
+		}
 	}
-	p.action += ", and accept what an override did to " + events.List(vms)
-	p.result += " What an override did to " + events.List(vms) + " is accepted."
+	effect := events.List(causes) + " did to " + events.List(vms)
+	p.action += ", and accept what " + effect
+	p.result += " What " + effect + " is accepted."
 	p.followUp = func(ctx context.Context) error { return m.cfg.Overrides.Close(ctx, changes) }
 	return p, nil
 }

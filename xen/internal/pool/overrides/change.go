@@ -25,7 +25,7 @@ const (
 
 // Key identifies a Change, which several members may find.
 type Key struct {
-	Override uint64     `json:"override"` // its index in the log
+	Override uint64     `json:"override"` // its index in the log; after a restore, the last index of the replaced log
 	Kind     Kind       `json:"kind"`
 	VM       model.VMID `json:"vm"`
 	Name     string     `json:"name"`
@@ -39,11 +39,14 @@ type Change struct {
 	Gen       model.Gen     `json:"generation"`
 	Reporters model.NodeSet `json:"reporters"`
 
+	// Restored says that the cause was no override, but a host that was restored from an image undetected.
+	Restored bool `json:"restored,omitempty"`
+
 	// Undone says in words what a VM that was rolled back has lost.
 	Undone []string `json:"undone,omitempty"`
 
 	// These describe a dropped VM. Newest is the host with its newest data, or NoNode if the pool kept no copies. NameTaken says that
-	// another VM had its name when it was dropped.
+	// another VM had its name when it was dropped. A VM that has lost writes in a restore has Newest and Devices too.
 	Hosts     model.NodeSet `json:"hosts,omitempty"`
 	Newest    model.NodeID  `json:"newest,omitempty"`
 	Devices   []Device      `json:"devices,omitempty"`
@@ -51,6 +54,22 @@ type Change struct {
 
 	// Closed says that the change is no longer a to-do.
 	Closed bool `json:"closed,omitempty"`
+}
+
+// isSame reports whether a report is about this change. After a restore, the members' replaced logs may end at different indexes.
+func (c *Change) isSame(report Change) bool {
+	if c.Restored && report.Restored && !c.Closed {
+		report.Override = c.Override
+	}
+	return c.Key == report.Key
+}
+
+// Cause returns what has made the change, in words.
+func (c *Change) Cause() string {
+	if c.Restored {
+		return "the undetected restore of a host"
+	}
+	return "an override"
 }
 
 // VMName returns the name of the VM, or "" for a change of the pool itself.
@@ -218,9 +237,13 @@ func undoneFor(void, valid *pool.State, fork uint64, before pool.Config, reporte
 		outdated &= model.Nodes(reporter)
 	}
 	for host := range outdated.All() {
-		undone = append(undone, fmt.Sprintf("the writes that its copy on host %d lacks", host))
+		undone = append(undone, writesLackedBy(host))
 	}
 	return undone
+}
+
+func writesLackedBy(host model.NodeID) string {
+	return fmt.Sprintf("the writes that its copy on host %d lacks", host)
 }
 
 func definitionOf(state *pool.State, vm model.VMID) hypervisor.Definition {

@@ -33,7 +33,7 @@ func published(state *pool.State) []Change {
 // merge adds reports to a list, which it may modify. Of two reports of one change, that of the newer generation counts.
 func merge(list []Change, reports ...Change) []Change {
 	for _, report := range reports {
-		i := slices.IndexFunc(list, func(c Change) bool { return c.Key == report.Key })
+		i := slices.IndexFunc(list, func(c Change) bool { return c.isSame(report) })
 		if i < 0 {
 			list = append(list, report)
 			continue
@@ -49,6 +49,7 @@ func merge(list []Change, reports ...Change) []Change {
 			list[i] = report
 			list[i].NameTaken, list[i].Closed = known.NameTaken, known.Closed
 		}
+		list[i].Key = known.Key
 		list[i].Reporters = known.Reporters | report.Reporters
 	}
 	return list

@@ -1,6 +1,7 @@
 // Package overrides names the VMs that a quorum override has dropped, revived or rolled back, and the settings that it has undone. The
 // overriding host cannot know them, because it has missed those decisions. The members that made them find out when its log replaces
-// theirs, and then also repeat the revocations of access that it has missed.
+// theirs, and then also repeat the revocations of access that it has missed. They report in the same way what the undetected restore of
+// a host has undone.
 //
 //	the replaced state ─┐
 //	                    ├─ compare ─► this member's file ─► the pool's document ─► events, to-dos, the check in protect
@@ -71,8 +72,10 @@ func (t *Tracker) follow(replaced *pool.State) {
 	isEmpty := t.node.Pool().Applied() == 0
 	switch {
 	case hadState && isEmpty:
-		t.own.Replaced = replaced.Snapshot()
-		t.save()
+		if t.own.Replaced == nil { // otherwise this member has not caught up since, and the earlier state says more
+			t.own.Replaced = replaced.Snapshot()
+			t.save()
+		}
 	case hadState:
 		if t.report(replaced) {
 			t.save()
@@ -82,15 +85,29 @@ func (t *Tracker) follow(replaced *pool.State) {
 	}
 }
 
-// reportStored is report for the state that was stored when the log was emptied.
+// reportStored is report for the state that was stored when the log was emptied. Without an override, it is left to reportRestore.
 func (t *Tracker) reportStored() {
+	if void := t.storedState(); void != nil && t.report(void) {
+		t.forgetStoredState()
+	}
+}
+
+// storedState returns the state that was stored when the log was emptied, or nil.
+func (t *Tracker) storedState() *pool.State {
+	if t.own.Replaced == nil {
+		return nil
+	}
 	void, err := t.node.Pool().Decode(t.own.Replaced)
 	if err != nil {
 		t.node.Log().Error("cannot tell which VMs an override has changed", "error", err)
-	} else {
-		t.report(void)
+		t.forgetStoredState()
+		return nil
 	}
-	t.own.Replaced = nil
+	return void
+}
+
+func (t *Tracker) forgetStoredState() {
+	t.own.Replaced, t.stale = nil, true
 	t.save()
 }
 
@@ -162,6 +179,9 @@ func (t *Tracker) Run() {
 	for t.node.Tick(node.PollInterval) {
 		if err := t.repeatRevocations(); err != nil {
 			t.node.Log().Debug("the revocations that an override has undone are not repeated yet", "reason", err)
+		}
+		if err := t.reportRestore(); err != nil {
+			t.node.Log().Debug("the changes of an undetected restore are not known yet", "reason", err)
 		}
 		var write model.Order
 		err := t.node.Do(func() {

@@ -1,0 +1,116 @@
+package overrides
+
+import (
+	"slices"
+
+	"holdfast/engine/model"
+	"holdfast/engine/pool"
+	"holdfast/xen/internal/core/node"
+)
+
+// Without an override, a member's committed log is replaced only if a host that was restored from an image has regained quorum
+// undetected. That undoes decisions as an override does, but the new log does not say where it departs from the old one. It may also
+// arrive entry by entry, so the states are compared only when this member has caught up.
+
+// reportRestore notes what such a restore has changed, if a replaced state still waits for its comparison. It is not for the loop.
+func (t *Tracker) reportRestore() error {
+	var caughtUp *pool.State
+	err := t.node.Do(func() {
+		if t.own.Replaced != nil && t.node.Decides() {
+			caughtUp = t.node.Pool()
+		}
+	})
+	if caughtUp == nil {
+		return err
+	}
+	if err := t.node.CatchUp(t.node.Context()); err != nil {
+		return err
+	}
+	return t.node.Do(func() {
+		if t.node.Pool() != caughtUp { // the log may have been emptied again
+			return
+		}
+		if void := t.storedState(); void != nil {
+			t.own.Changes = slices.Concat(t.own.Changes, published(void), compareAfterRestore(void, t.node.Pool(), t.node.Self()))
+			t.forgetStoredState()
+		}
+	})
+}
+
+// compareAfterRestore is compare for two states that no override separates.
+func compareAfterRestore(void, valid *pool.State, reporter model.NodeID) []Change {
+	fork := earliestFork(void, valid)
+	changes := compare(void, valid, fork, reporter)
+	for _, vm := range void.VMs() {
+		if outdated := outdatedCopies(vm, valid.VM(vm.VM)); !outdated.Empty() && valid.Past(vm.VM) == void.Past(vm.VM) {
+			changes = addLostWrites(changes, void, vm, outdated, reporter)
+		}
+	}
+	if accessDiffers(void, valid, fork) {
+		var c *Change
+		changes, c = findRollback(changes, 0, thePool, model.Gen(void.Applied()), reporter)
+		c.Undone = append(c.Undone, "a change of users or passwords, such as a revocation")
+	}
+	for i := range changes {
+		changes[i].Override, changes[i].Restored = void.Applied(), true
+	}
+	return changes
+}
+
+// earliestFork returns the lowest index from which the logs of two states can differ. It follows the last document that both have.
+func earliestFork(void, valid *pool.State) uint64 {
+	barrier := model.DocumentKey{Number: node.DocumentImportBarrier} // it is always empty, so two logs may have it at one index by chance
+	var common uint64
+	for _, d := range void.Documents() {
+		if d.DocumentKey != barrier && d == valid.Document(d.DocumentKey) {
+			common = max(common, d.Revision)
+		}
+	}
+	return min(common+1, void.Applied())
+}
+
+// outdatedCopies returns the copies that count as in sync again, although it is unlikely that they were resynced. A resync takes a
+// generation, and leaves its source in sync.
+func outdatedCopies(before, after pool.Config) model.NodeSet {
+	if after.Gen > before.Gen && !(after.InSync & before.InSync).Empty() {
+		return 0
+	}
+	return after.InSync &^ before.InSync
+}
+
+// addLostWrites adds to a VM's change the writes that some copies lack, and where they were. The restored host may not find them itself:
+// it does not recognize a device that is newer than its image, unless that has an identity.
+func addLostWrites(changes []Change, void *pool.State, vm pool.Config, outdated model.NodeSet, reporter model.NodeID) []Change {
+	name := definitionOf(void, vm.VM).Name
+	if node.ProbeName.MatchString(name) {
+		return changes
+	}
+	changes, c := findRollback(changes, vm.VM, name, vm.Gen, reporter)
+	for host := range outdated.All() {
+		if words := writesLackedBy(host); !slices.Contains(c.Undone, words) {
+			c.Undone = append(c.Undone, words)
+		}
+	}
+	data := describeDropped(void, vm, nil)
+	c.Newest, c.Devices = data.Newest, data.Devices
+	return changes
+}
+
+// findRollback returns the rollback of a VM in a list, to which it adds one if there is none.
+func findRollback(changes []Change, vm model.VMID, name string, gen model.Gen, reporter model.NodeID) ([]Change, *Change) {
+	i := slices.IndexFunc(changes, func(c Change) bool { return c.Kind == RolledBack && c.VM == vm })
+	if i < 0 {
+		i = len(changes)
+		changes = append(changes, Change{Key: Key{Kind: RolledBack, VM: vm, Name: name}, Gen: gen, Reporters: model.Nodes(reporter)})
+	}
+	return changes, &changes[i]
+}
+
+// accessDiffers reports whether void may have revoked access that valid grants. That is not repeated as after an override, because a
+// grant from before the fork cannot be told from one that was made since.
+func accessDiffers(void, valid *pool.State, fork uint64) bool {
+	return slices.ContainsFunc([]uint16{node.DocumentUsers, node.DocumentPasswords, node.DocumentAuthority}, func(number uint16) bool {
+		key := model.DocumentKey{Number: number}
+		return void.Document(key).Revision >= fork && void.Document(key).Data != valid.Document(key).Data
+	})
+}
