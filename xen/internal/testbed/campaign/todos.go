@@ -118,9 +118,23 @@ func (w *world) vanished(s *v1.StatusResponse) string {
 	return ""
 }
 
-// accountClear is for the command with which an operator dismisses the to-dos about VMs that the pool does not have.
+// accountClear is for the command with which an operator dismisses the to-dos about VMs that the pool does not have, and those about
+// the writes that a restore has undone.
 func (w *world) accountClear(c *command) func() {
+	accepted := writes{}
+	if slices.ContainsFunc(w.machines, func(m *machine) bool { return m.reverted }) {
+		for _, name := range slices.Sorted(maps.Keys(w.vms)) {
+			if v := w.vms[name]; len(v.rolledBack()) > 0 {
+				maps.Copy(accepted, w.locatedWrites(w.status(c.at), v))
+			}
+		}
+	}
 	return func() {
+		for x, located := range accepted {
+			if located && !c.refused() {
+				x.setAside = false
+			}
+		}
 		for name, v := range w.vms {
 			if _, listed := w.configs[name]; !listed && !c.refused() {
 				v.lastSeen = nil
@@ -149,6 +163,10 @@ func (w *world) unreportedRollback(s *v1.StatusResponse, v *vm) []*write {
 	if len(lacks) == 0 || slices.ContainsFunc(s.ToDoItems, reportsKeptCopy) {
 		return nil
 	}
+	located := w.locatedWrites(s, v)
+	if lacks = slices.DeleteFunc(lacks, func(x *write) bool { return located[x] }); len(lacks) == 0 {
+		return nil
+	}
 	members := slices.DeleteFunc(slices.Clone(w.machines), func(m *machine) bool { return !w.belongs(m) })
 	if len(members) == len(w.machines) {
 		return lacks
@@ -156,6 +174,25 @@ func (w *world) unreportedRollback(s *v1.StatusResponse, v *vm) []*write {
 	w.quiesce()
 	has := w.onDisks(members, allFiles)
 	return slices.DeleteFunc(lacks, func(x *write) bool { return !has[x] })
+}
+
+// locatedWrites returns the writes that a VM runs without, and that really are on the host to which a to-do about its rollback points.
+func (w *world) locatedWrites(s *v1.StatusResponse, v *vm) writes {
+	located := writes{}
+	for _, m := range w.machines {
+		pointsToIt := func(item *v1.ToDo) bool {
+			return item.Vm == v.name && todo.Is(item, todo.RolledBack) && strings.Contains(item.Text, "were made on "+m.name()+",")
+		}
+		if !slices.ContainsFunc(s.GetToDoItems(), pointsToIt) {
+			continue
+		}
+		w.quiesce()
+		has := w.onDisks([]*machine{m}, allFiles)
+		for _, x := range v.rolledBack() {
+			located[x] = located[x] || has[x]
+		}
+	}
+	return located
 }
 
 // accountUnclaim is for the command with which an operator takes a VM's disks on a host back, and dismisses the to-dos about them.
