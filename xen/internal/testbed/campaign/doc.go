@@ -89,7 +89,7 @@
 //   - A block rots only if another host has it intact, and only after the pool has had 5 s at rest to make checksums. If a later power
 //     cut or failed flush voids its checksum, wrong data is taken back, and the guest writes back an unreadable block that the pool has
 //     saved in a file. While a copy that is in sync has rot, a probe cuts only its host's power. There is no probe while only a host
-//     that is down has a block, and a to-do reports the damage.
+//     that is down or cannot read its disks has a block, and a to-do reports the damage.
 //   - During a fault, leave need not wait for the successors of a host that the pool had replaced before the command. Beside a
 //     member of an earlier release it drops a host without power at once, and rot that only this host could repair is taken back.
 //   - probe-now does not wait for the last command. A VM that this command moves or changes may be rebooted, and may stay down if

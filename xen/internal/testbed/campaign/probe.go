@@ -111,8 +111,8 @@ func (w *world) testClaim(claim *v1.StatusResponse, victim *machine, promiseOf f
 		m.storage.CrashAfterRename(nil) // it would be a second failure
 		m.reverted = false
 	}
-	if w.awaitsBlockOfAbsentHost() {
-		return errors.New("only a host that is away has a block, and the pool reports the damage")
+	if w.awaitsUnavailableBlock() {
+		return errors.New("only a host that is away has a block, or one that cannot read its disks, and the pool reports the damage")
 	}
 	survivors := w.members
 	if !victim.off {

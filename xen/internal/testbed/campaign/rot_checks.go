@@ -121,11 +121,16 @@ func (w *world) hasRotInSync(hosts model.NodeSet) bool {
 	})
 }
 
-// awaitsBlockOfAbsentHost reports whether a running VM has a block that no running daemon could supply, and a to-do about that. Its
+// isReadable reports whether a daemon runs on the file's host, and its disks answer reads.
+func (f diskFile) isReadable() bool {
+	return f.host.serving() && f.host.health.FailReads == 0 && !f.host.health.Hang
+}
+
+// awaitsUnavailableBlock reports whether a running VM has a block that no daemon could supply at present, and a to-do about that. Its
 // guest then stalls with or without a further failure.
-func (w *world) awaitsBlockOfAbsentHost() bool {
+func (w *world) awaitsUnavailableBlock() bool {
 	return slices.ContainsFunc(w.rottedBlocks(), func(b rottedBlock) bool {
-		supplies := func(f diskFile) bool { return f.host.serving() && b.isIntactIn(f) }
+		supplies := func(f diskFile) bool { return f.isReadable() && b.isIntactIn(f) }
 		if w.vms[b.of] == nil || b.isLost() || slices.ContainsFunc(b.files, supplies) {
 			return false
 		}
