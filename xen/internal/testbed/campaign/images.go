@@ -5,6 +5,9 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"holdfast/engine/model"
+	"holdfast/engine/pool"
 )
 
 // This file has the steps that restore a host from an image of its system disk.
@@ -51,6 +54,17 @@ func (w *world) revert(m *machine, withCopies bool) error {
 		})
 		return m.storage.RestoreCopiesFolder()
 	})
+}
+
+// revertAnyImage is revert for an image that may be too young to be detected. If the host had the only copy in sync of a VM, no other
+// one can take that over, and it boots from the image as after restoreUnnoticed.
+func (w *world) revertAnyImage(m *machine, withCopies bool) error {
+	hadOnlyCopy := slices.ContainsFunc(slices.Collect(maps.Values(w.configs)), func(c pool.Config) bool { return c.InSync == model.Nodes(m.number()) })
+	err := w.revert(m, withCopies)
+	if err == nil && withCopies && hadOnlyCopy && time.Since(m.image.taken) < imageAge {
+		w.allowSplit()
+	}
+	return err
 }
 
 // restoreImage is revert as the manual has it: the image is old enough, and the host starts while all other members run.

@@ -151,7 +151,7 @@ var verbs = map[string]verb{
 
 	"restore-image": {"HOST state|all", true, func(w *world, a arguments) error { return w.restoreImage(a.hosts[0], a.words[1] == "all") }},
 	"save":          {"HOST", false, func(w *world, a arguments) error { return w.saveImage(a.hosts[0]) }},
-	"revert":        {"HOST state|all", true, func(w *world, a arguments) error { return w.revert(a.hosts[0], a.words[1] == "all") }},
+	"revert":        {"HOST state|all", true, func(w *world, a arguments) error { return w.revertAnyImage(a.hosts[0], a.words[1] == "all") }},
 	"restore-unnoticed": {"HOST state|all|volumes", true, func(w *world, a arguments) error {
 		return w.restoreUnnoticed(a.hosts[0], a.words[1] != "state", a.words[1] == "volumes")
 	}},
