@@ -43,12 +43,13 @@ func (t *Tracker) locateData(c Change) string {
 	return text
 }
 
-// locateLostWrites says where the writes were that a VM has lost in a restore, in a sentence that follows a space.
+// locateLostWrites says where the writes were that a VM has lost in a restore, in sentences that each follow a space.
 func (t *Tracker) locateLostWrites(c Change) string {
 	if c.Newest == model.NoNode {
 		return ""
 	}
-	return fmt.Sprintf(" Those writes were made on %s, in %s.", t.node.MemberName(c.Newest), c.places())
+	return fmt.Sprintf(" Those writes were made on %s, in %s. If a resync has replaced them, look in .differing in disks.folder on the VM's hosts.",
+		t.node.MemberName(c.Newest), c.places())
 }
 
 // places names the devices or the folder with the newest data.

@@ -42,7 +42,7 @@ func compareAfterRestore(void, valid *pool.State, reporter model.NodeID) []Chang
 	fork := earliestFork(void, valid)
 	changes := compare(void, valid, fork, reporter)
 	for _, vm := range void.VMs() {
-		if outdated := outdatedCopies(vm, valid.VM(vm.VM)); !outdated.Empty() && valid.Past(vm.VM) == void.Past(vm.VM) {
+		if outdated := outdatedCopies(vm, valid.VM(vm.VM), reporter); !outdated.Empty() && valid.Past(vm.VM) == void.Past(vm.VM) {
 			changes = addLostWrites(changes, void, vm, outdated, reporter)
 		}
 	}
@@ -69,10 +69,11 @@ func earliestFork(void, valid *pool.State) uint64 {
 	return min(common+1, void.Applied())
 }
 
-// outdatedCopies returns the copies that count as in sync again, although it is unlikely that they were resynced. A resync takes a
-// generation, and leaves its source in sync.
-func outdatedCopies(before, after pool.Config) model.NodeSet {
-	if after.Gen > before.Gen && !(after.InSync & before.InSync).Empty() {
+// outdatedCopies returns the copies that count as in sync again, and may still lack the writes that they had missed. A resync takes a
+// generation, and leaves its source in sync. That proves nothing if the host with those writes is the restored one, whose records no
+// longer show them. The reporter can rule that out only for itself.
+func outdatedCopies(before, after pool.Config, reporter model.NodeID) model.NodeSet {
+	if after.Gen > before.Gen && (after.InSync & before.InSync).Has(reporter) {
 		return 0
 	}
 	return after.InSync &^ before.InSync

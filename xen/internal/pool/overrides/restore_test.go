@@ -21,7 +21,8 @@ func TestRestoreReportsOnlyLostWrites(t *testing.T) {
 	require.True(t, changes[0].Restored)
 
 	require.Empty(t, compareAfterRestore(void, replay(t, common, detach), 3), "nothing was missed")
-	require.Empty(t, compareAfterRestore(void, replay(t, common, detach, attach), 3), "the copy was resynced since")
+	require.Empty(t, compareAfterRestore(void, replay(t, common, detach, attach), 1), "the reporter's copy was the source of a resync")
+	require.Len(t, compareAfterRestore(void, replay(t, common, detach, attach), 3), 1, "the source may have been the restored host")
 }
 
 func TestReportsOfOneRestoreAreMergedUntilItIsAccepted(t *testing.T) {
