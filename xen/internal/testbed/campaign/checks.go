@@ -122,6 +122,7 @@ func (w *world) checkDisks() {
 	maps.Copy(found, w.onSharedStorage())
 	if len(wanted.without(found)) > 0 {
 		maps.Copy(found, w.onDisks(w.machines, liveJournals))
+		maps.Copy(found, w.savedUnrecorded())
 	}
 	if lost := wanted.without(found); len(lost) > 0 {
 		w.violate(RuleLost, "no disk has %s", describe(lost))

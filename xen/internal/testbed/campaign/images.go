@@ -3,6 +3,7 @@ package campaign
 import (
 	"errors"
 	"maps"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -109,7 +110,32 @@ func (w *world) restoreUnnoticed(m *machine, withCopies, withVolumes bool) error
 			return err
 		}
 	}
+	if withCopies {
+		w.noteUnrecorded(m)
+	}
 	w.allowSplit()
 	m.powerOn()
 	return nil
+}
+
+// noteUnrecorded finds the writes that only a restored machine has. Its volumes may be newer than the records in its folder for copies,
+// and the pool cannot tell such a write from one that the power cut has interrupted.
+func (w *world) noteUnrecorded(m *machine) {
+	w.quiesce()
+	others := slices.DeleteFunc(slices.Clone(w.machines), func(other *machine) bool { return other == m })
+	for _, x := range w.onDisks([]*machine{m}, durableData).without(w.onDisks(others, durableData)) {
+		x.unrecorded = true
+	}
+}
+
+// savedUnrecorded returns those of these writes that a resync has saved as a version of their block.
+func (w *world) savedUnrecorded() writes {
+	saved := w.onDisks(w.machines, func(m *machine, path string) ([]byte, error) {
+		if !isBelow(path, filepath.Join(m.storage.Copies(), versionsFolder)) {
+			return nil, nil
+		}
+		return allFiles(m, path)
+	})
+	saved.keepOnly(func(x *write) bool { return x.unrecorded })
+	return saved
 }

@@ -36,6 +36,8 @@ type write struct {
 	destroyed bool
 	// setAside says that its VM has continued without it after an override.
 	setAside bool
+	// unrecorded says that only a restored host had it, and that the image has replaced the records which showed that.
+	unrecorded bool
 	// afterDiscard says that the rest of its slot was discarded before it.
 	afterDiscard bool
 	fromDom0     bool

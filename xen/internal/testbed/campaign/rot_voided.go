@@ -17,6 +17,9 @@ import (
 // may save the other version in a file, for the operator to write back. Wrong data is taken back, because the copy may be the only one by
 // then, and any command could pass the block on. rot_power_cut.go has the step that leaves it.
 
+// versionsFolder, in the folder for copies, has the versions of blocks that the pool has saved.
+const versionsFolder = ".differing"
+
 // checksumLife changes with each event that may void the checksums of the extents in a copy's write-intent log. A crash of the daemon
 // is none.
 type checksumLife struct {
@@ -75,7 +78,7 @@ func (w *world) savedVersions(v *vm) (saved []*copyRot) {
 
 func (r *copyRot) isSavedOn(m *machine) bool {
 	pattern := fmt.Sprintf("%s-%s-%d-*", r.of.name, firstDisk, r.slot*slotSize)
-	paths, _ := filepath.Glob(filepath.Join(m.storage.Copies(), ".differing", pattern)) // the pattern is valid
+	paths, _ := filepath.Glob(filepath.Join(m.storage.Copies(), versionsFolder, pattern)) // the pattern is valid
 	return slices.ContainsFunc(paths, func(path string) bool {
 		data, err := os.ReadFile(path)
 		return err == nil && bytes.HasPrefix(data, r.block())

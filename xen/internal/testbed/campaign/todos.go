@@ -176,7 +176,7 @@ func (w *world) unreportedRollback(s *v1.StatusResponse, v *vm) []*write {
 	return slices.DeleteFunc(lacks, func(x *write) bool { return !has[x] })
 }
 
-// locatedWrites returns the writes that a VM runs without, and that really are on the host to which a to-do about its rollback points.
+// locatedWrites returns the writes that a VM runs without, and that really are where a to-do about its rollback points.
 func (w *world) locatedWrites(s *v1.StatusResponse, v *vm) writes {
 	located := writes{}
 	for _, m := range w.machines {
@@ -188,6 +188,9 @@ func (w *world) locatedWrites(s *v1.StatusResponse, v *vm) writes {
 		}
 		w.quiesce()
 		has := w.onDisks([]*machine{m}, allFiles)
+		if slices.ContainsFunc(s.ToDoItems, func(item *v1.ToDo) bool { return pointsToIt(item) && strings.Contains(item.Text, versionsFolder) }) {
+			maps.Copy(has, w.savedUnrecorded())
+		}
 		for _, x := range v.rolledBack() {
 			located[x] = located[x] || has[x]
 		}
