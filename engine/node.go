@@ -192,6 +192,7 @@ func (n *Node) calm() bool {
 func (n *Node) clock(now model.Time, ev *model.Event) {
 	if ev.Kind == model.EventStart {
 		n.now, n.incarnation = now, ev.ID
+		n.log.SetIncarnation(ev.ID)
 		n.settings.EarlierLeasesEnd = now.Add(pair.LeaseWait(n.cfg.Pair.Lease))
 		n.greet()
 		n.sayReset(ev)

@@ -125,8 +125,12 @@ func (l *Log) PeerAmnesia(now model.Time, node model.NodeID) {
 	}
 }
 
-// leastSkippedTerms is more than the elections that an image usually misses. Up to as many again are skipped at random.
+// leastSkippedTerms is more than the elections that an image usually misses. Up to as many again are skipped at random, so if the lost
+// history skipped from the same term too, the two meet once in so many times.
 const leastSkippedTerms = 128
+
+// SetIncarnation gives the number of this life, for a caller that did not know it in New. A life after a restore then skips other terms.
+func (l *Log) SetIncarnation(incarnation uint64) { l.cfg.Incarnation = incarnation }
 
 // skipTerms moves an election that this member has just begun to a later term, if it was away and a voter still is. That voter may have
 // decided in the next terms, with a member that has since forgotten it. A second leader in one of those terms would write other entries
@@ -137,7 +141,8 @@ func (l *Log) skipTerms() {
 		return
 	}
 	l.wasAway = false
-	l.raiseTerm(l.role.term + uint64(l.jitter(leastSkippedTerms)))
+	more := (uint64(l.jitter(leastSkippedTerms)) + l.cfg.Incarnation) % leastSkippedTerms
+	l.raiseTerm(l.role.term + leastSkippedTerms + more)
 	// This makes raft campaign without a pre-vote, which has just been won.
 	l.step(&pb.Message{Type: pb.MsgTimeoutNow.Enum(), From: new(uint64(l.cfg.ID)), Term: new(l.role.term)})
 }

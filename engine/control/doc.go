@@ -116,8 +116,8 @@
 //
 //   - The peer that confirms must know. Suppose that only one member knew, told nobody, and is gone at that moment.
 //     Then nobody can notice that a disk went back. The others may then commit other entries in place of the forgotten ones.
-//     They do so in a term of their own (skipTerms), so the member that knew finds itself contradicted when it returns. It starts
-//     over as after an override, but first lets them learn what it remembers.
+//     They almost always do so in another term (skipTerms), so the two logs contradict each other when the member that knew returns.
+//     Those who follow the other log's leader start over as after an override, but first let it learn what they remember.
 //   - The sender of a vote or acknowledgement may forget it while it is on its way. So a node drops messages from
 //     earlier lives of a member, once it has heard a later one. It compares model.Message.Incarnation, and for a
 //     message that was passed on model.Message.ID, the author's life.

@@ -23,7 +23,7 @@ import (
 const (
 	eraShift = 32
 	eraRound = uint64(model.MaxNode) + 1 // divides model.FirstEra
-	leap     = 1 << 19                   // more than the elections that a member can miss, less than what earlier versions skipped
+	leap     = 1 << 19                   // more than the terms that a member can miss, even 2,000 skips; less than what earlier versions skipped
 )
 
 // eraAfter returns the era of an override by a member that knows of nothing in a higher term.
