@@ -57,10 +57,12 @@ func (w *world) revert(m *machine, withCopies bool) error {
 	})
 }
 
-// revertAnyImage is revert for an image that may be too young to be detected. If the host had the only copy in sync of a VM, no other
+// revertAnyImage is revert for an image that may be too young for the log to reveal it. If the host had the only copy in sync of a VM, no other
 // one can take that over, and it boots from the image as after restoreUnnoticed.
 func (w *world) revertAnyImage(m *machine, withCopies bool) error {
-	hadOnlyCopy := slices.ContainsFunc(slices.Collect(maps.Values(w.configs)), func(c pool.Config) bool { return c.InSync == model.Nodes(m.number()) })
+	hadOnlyCopy := slices.ContainsFunc(slices.Collect(maps.Values(w.configs)), func(c pool.Config) bool {
+		return c.Level != model.LevelNone && c.InSync == model.Nodes(m.number())
+	})
 	err := w.revert(m, withCopies)
 	if err == nil && withCopies && hadOnlyCopy && time.Since(m.image.taken) < imageAge {
 		w.allowSplit()
