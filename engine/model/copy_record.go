@@ -52,7 +52,7 @@ type CopyRecord struct {
 	// Forks say where the history left some of its branches, the newest first.
 	Forks []Fork `json:"forks,omitempty"`
 	// Unheard are the hosts that were silent when this copy was written to, and have not been in touch since. CutOff are those of them
-	// that were silent while this host had no quorum. Both describe this very copy, so they are not passed on.
+	// that were silent while this host did not hear most voters. Both describe this very copy, so they are not passed on.
 	Unheard NodeSet `json:"unheard,omitempty"`
 	CutOff  NodeSet `json:"cutOff,omitempty"`
 }
