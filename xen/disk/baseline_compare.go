@@ -80,7 +80,7 @@ func (b *Baseline) compare(ctx context.Context, p Place, head *marks.Head, state
 	}
 	defer func() { err = errors.Join(err, closeAll(disks)) }()
 	var damaged holes
-	if err := damaged.load(p, head.Made, false); err != nil {
+	if err := damaged.load(p, head, false); err != nil {
 		return false, err
 	}
 	for i, samples := range b.stored.Samples {

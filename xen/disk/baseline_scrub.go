@@ -122,7 +122,7 @@ func (b *Baseline) visit(p Place, openDisk func(string) (device.Device, error), 
 	if c.sums, err = p.openChecksums(head.Size); err != nil {
 		return err
 	}
-	if err := c.holes.load(p, head.Made, false); err != nil {
+	if err := c.holes.load(p, &head, false); err != nil {
 		return err
 	}
 	if last := b.visited; last != nil {

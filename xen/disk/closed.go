@@ -67,7 +67,7 @@ func openClosed(p Place, current bool) (*Closed, error) {
 	}
 	c := &Closed{place: p, stamps: p.stamps(), extent: int64(head.ExtentSectors) * Sector, unreliable: unreliableExtents(&state)}
 	var listed holes
-	if err := listed.load(p, head.Made, false); err != nil {
+	if err := listed.load(p, &head, false); err != nil {
 		return nil, err
 	}
 	c.head, c.marked, c.bad, c.hasDigests = head, state.Marked, listed.of, state.Opening != 0

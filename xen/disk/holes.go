@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 
 	"holdfast/engine/model"
+	"holdfast/xen/disk/marks"
 	"holdfast/xen/disk/sums"
 	"holdfast/xen/internal/base/claim"
 )
@@ -76,9 +77,10 @@ var (
 	errHoles = errors.New("not all bad blocks are recorded")
 )
 
-// load reads what an earlier life knew of the copy that was made in a generation. void: it has other data since.
-func (h *holes) load(p Place, made model.Gen, void bool) error {
-	h.path, h.made, h.of = filepath.Join(p.Folder, holesFile), made, map[int64]hole{}
+// load reads what an earlier life knew of a copy. void: it has other data since.
+// A copy takes over the data of the one that it replaces, and therefore its shared holes.
+func (h *holes) load(p Place, head *marks.Head, void bool) error {
+	h.path, h.made, h.of = filepath.Join(p.Folder, holesFile), head.Made, map[int64]hole{}
 	h.files = p.devices()
 	text, err := os.ReadFile(h.path)
 	if errors.Is(err, os.ErrNotExist) {
@@ -94,11 +96,26 @@ func (h *holes) load(p Place, made model.Gen, void bool) error {
 	if err != nil {
 		return fmt.Errorf("read the bad block list: %w", err)
 	}
-	if stored.Made == made && stored.Blocks != nil {
+	if stored.Made != head.Made {
+		maps.DeleteFunc(stored.Blocks, func(block int64, one hole) bool { return void || !one.Shared || block*sums.Block >= head.Size })
+	}
+	if stored.Blocks != nil {
 		maps.DeleteFunc(stored.Blocks, func(block int64, _ hole) bool { return p.removedAt(block * sums.Block) })
 		h.publish(stored.Blocks)
 	}
 	return nil
+}
+
+// dropUnshared is for a copy whose checksums are void. The shared holes stay: a resync has delivered nothing for them, so the device has
+// zeros or unrelated data there, which nothing else would keep from the guest.
+func (h *holes) dropUnshared() error {
+	dropped := map[int64]hole{}
+	for block, one := range h.of {
+		if !one.Shared {
+			dropped[block] = hole{}
+		}
+	}
+	return h.set(dropped)
 }
 
 // within returns those of some blocks.

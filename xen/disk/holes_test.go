@@ -30,6 +30,44 @@ func TestOnlyWrongBlocksAreShared(t *testing.T) {
 	require.NoError(t, errors.Join(from.copy.Close(), to.copy.Close()))
 }
 
+// TestMissingBlockOutlastsTheChecksums: a block that a resync could not deliver never reads as zeros, until somebody writes it.
+func TestMissingBlockOutlastsTheChecksums(t *testing.T) {
+	for name, c := range map[string]struct {
+		change  func(*machine)
+		missing bool
+	}{
+		"later generation": {func(m *machine) { m.head.Made = 9 }, true},
+		"stale":            {func(m *machine) { m.place.Stale = true }, true},
+		"both":             {func(m *machine) { m.head.Made, m.place.Stale = 9, true }, true},
+		"restored":         {func(m *machine) { m.place.Beside = true }, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			from, to, b := newMachine(t, t.TempDir(), 1), newMachine(t, t.TempDir(), 1), make([]byte, 8*Sector)
+			from.write(0, 32, true)
+			from.damage(100)
+			extent, err := from.copy.ReadExtent(0)
+			require.NoError(t, err)
+			require.NoError(t, to.copy.WriteExtent(0, extent, false))
+			require.NoError(t, errors.Join(from.copy.Close(), to.copy.Close()))
+
+			c.change(to)
+			for range 2 {
+				reopened, err := Open(to.place, to.head)
+				require.NoError(t, err)
+				require.Equal(t, c.missing, errors.Is(reopened.Read(0, b), ErrNowhere))
+				require.NoError(t, reopened.Close())
+			}
+
+			reopened, err := Open(to.place, to.head)
+			require.NoError(t, err)
+			require.NoError(t, reopened.WriteExtent(0, extent[:int(to.head.ExtentSectors)*Sector], false))
+			require.NoError(t, reopened.Read(0, b))
+			require.Empty(t, reopened.Wrong())
+			require.NoError(t, reopened.Close())
+		})
+	}
+}
+
 // TestPartOfWrongBlockIsWritten: it can be read then, and the rest of the block is as wrong as before, also after a loss of power.
 func TestPartOfWrongBlockIsWritten(t *testing.T) {
 	m := newMachine(t, t.TempDir(), 1)

@@ -19,7 +19,7 @@ func (p Place) inherit(old *marks.Marks, want *marks.Head) *marks.State {
 	if !p.InSync || !sameShape || state.Lost || p.writtenSinceClose(&state) {
 		return nil
 	}
-	if p.passOnHoles(found.Made, want.Made) != nil { // the copy must also open on a full file system
+	if p.passOnHoles(&found, want.Made) != nil { // the copy must also open on a full file system
 		return nil
 	}
 	all := model.NewBitmap(int(want.Extents))
@@ -39,8 +39,8 @@ func (p Place) writtenSinceClose(state *marks.State) bool {
 	})
 }
 
-// passOnHoles makes the bad block list of the copy of one generation that of another.
-func (p Place) passOnHoles(from, to model.Gen) error {
+// passOnHoles makes the bad block list of a copy that of another generation.
+func (p Place) passOnHoles(from *marks.Head, to model.Gen) error {
 	var h holes
 	if err := h.load(p, from, false); err != nil || len(h.of) == 0 {
 		return err

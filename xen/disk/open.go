@@ -182,8 +182,11 @@ func (p Place) open(d *Disk) (device.Device, error) {
 func (c *Copy) begin(p Place) error {
 	state := c.marks.State()
 	c.lost = c.broken(p) || c.lost || state.Lost || p.Stale
-	if err := c.holes.load(p, c.head.Made, c.lost || p.Beside); err != nil {
+	if err := c.holes.load(p, &c.head, p.Beside); err != nil {
 		return err
+	}
+	if c.lost {
+		_ = c.holes.dropUnshared() // the copy must also open on a full file system, and a resync overwrites those that stay
 	}
 	if err := c.restoreHoleSums(); err != nil {
 		return err

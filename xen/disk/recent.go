@@ -173,7 +173,7 @@ func (r *recentSums) storeEntries(p Place, head *marks.Head, voided model.Bitmap
 			return err
 		}
 	}
-	if err := c.holes.load(p, head.Made, false); err != nil {
+	if err := c.holes.load(p, head, false); err != nil {
 		return err
 	}
 	if err := errors.Join(c.restoreHoleSums(), c.sums.Sync()); err != nil {

@@ -144,7 +144,7 @@ func (c *comparison) compareChecksums(p Place, index int, d device.Device, backu
 		return err
 	}
 	var damaged holes
-	if err := damaged.load(p, head.Made, false); err != nil {
+	if err := damaged.load(p, &head, false); err != nil {
 		return err
 	}
 	file, err := device.ReadOnly.Open(filepath.Join(p.Folder, sumsFile), sums.Bytes(head.Size))

@@ -75,7 +75,7 @@ func (p Place) BadBlocks() ([]int64, error) {
 		return nil, err
 	}
 	var h holes
-	err = h.load(p, head.Made, false)
+	err = h.load(p, &head, false)
 	return slices.Sorted(maps.Keys(h.of)), err
 }
 
