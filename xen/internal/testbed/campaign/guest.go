@@ -41,6 +41,7 @@ type guest struct {
 	lastWrite    *write
 	corruption   *corruption // is to hit its next write
 	hasToRead    bool        // its cold data
+	getsIOErrors bool        // it is repeating a request that has failed with one, and does nothing else meanwhile
 	busyUntil    time.Time
 	endPause     context.CancelFunc // nil before its first pause
 
@@ -299,10 +300,11 @@ func (g *guest) request(d *guestDisk, do func(diskClient) error) bool {
 				sleep(g.ctx, pause)
 			}
 		})
+		g.getsIOErrors = errors.Is(err, syscall.EIO)
 		if err == nil {
 			return g.ctx.Err() == nil
 		}
-		if errors.Is(err, syscall.EIO) {
+		if g.getsIOErrors {
 			g.writeBackSaved()
 		}
 	}

@@ -295,7 +295,9 @@ func (w *world) hasCauseToWait(op *operation) bool {
 	c, listed := w.configs[op.Vm]
 	host := w.named(op.Member)
 	switch op.Command {
-	case "stop", "backup", "store_backup", "take_snapshot", "delete_snapshot":
+	case "stop":
+		return w.cannotShutDown(op.Vm, s)
+	case "backup", "store_backup", "take_snapshot", "delete_snapshot":
 		return false
 	case "maintain":
 		return host == nil || w.stored.members.Maintenance.Has(host.number()) && (host.runsGuests() || !s.Redundant)
@@ -311,4 +313,18 @@ func (w *world) hasCauseToWait(op *operation) bool {
 		}
 	}
 	return op.Vm == "" && !s.Redundant
+}
+
+// cannotShutDown reports whether a guest that was asked to shut down hangs on an unreadable block, and to-dos report both.
+func (w *world) cannotShutDown(name string, s *v1.StatusResponse) bool {
+	g := w.vm(name).running()
+	if g == nil || g.asked.IsZero() || !g.getsIOErrors {
+		return false
+	}
+	reports := func(what string) bool {
+		return slices.ContainsFunc(s.ToDo, func(text string) bool {
+			return strings.Contains(text, " of "+name) && strings.Contains(text, what)
+		})
+	}
+	return reports("cannot be read on") && reports("has not shut down yet")
 }
