@@ -273,8 +273,10 @@ func (p *parts) openManagement(cfg *Config) {
 	})
 	p.overrides = overrides.New(overrides.Config{
 		Node: p.node, Events: p.events, Cluster: p.cluster, State: cfg.State,
-		RepeatRevocations: func(ctx context.Context, void *pool.State) error { return p.access.RepeatRevocations(ctx, void) },
-		RemoveMember:      p.removeMember,
+		RepeatRevocations: func(ctx context.Context, void *pool.State, overridden bool) error {
+			return p.access.RepeatRevocations(ctx, void, overridden)
+		},
+		RemoveMember: p.removeMember,
 	})
 	p.rpo = rpo.New(rpo.Config{Node: p.node, Cluster: p.cluster, State: cfg.State})
 	p.placement = placement.New(placement.Config{

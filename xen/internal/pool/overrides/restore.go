@@ -31,6 +31,7 @@ func (t *Tracker) reportRestore() error {
 			return
 		}
 		if void := t.storedState(); void != nil {
+			t.keepRevocations(void)
 			t.own.Changes = slices.Concat(t.own.Changes, published(void), compareAfterRestore(void, t.node.Pool(), t.node.Self()))
 			t.forgetStoredState()
 		}
@@ -49,7 +50,7 @@ func compareAfterRestore(void, valid *pool.State, reporter model.NodeID) []Chang
 	if accessDiffers(void, valid, fork) {
 		var c *Change
 		changes, c = findRollback(changes, 0, thePool, model.Gen(void.Applied()), reporter)
-		c.Undone = append(c.Undone, "a change of users or passwords, such as a revocation")
+		c.Undone = append(c.Undone, "a change of users or passwords, unless an event says that it was repeated")
 	}
 	for i := range changes {
 		changes[i].Override, changes[i].Restored = void.Applied(), true
@@ -107,8 +108,8 @@ func findRollback(changes []Change, vm model.VMID, name string, gen model.Gen, r
 	return changes, &changes[i]
 }
 
-// accessDiffers reports whether void may have revoked access that valid grants. That is not repeated as after an override, because a
-// grant from before the fork cannot be told from one that was made since.
+// accessDiffers reports whether void may have a change of access that valid lacks. Revocations are repeated, but void has no record of
+// those that an earlier release has made.
 func accessDiffers(void, valid *pool.State, fork uint64) bool {
 	return slices.ContainsFunc([]uint16{node.DocumentUsers, node.DocumentPasswords, node.DocumentAuthority}, func(number uint16) bool {
 		key := model.DocumentKey{Number: number}

@@ -9,11 +9,15 @@ import (
 	"holdfast/xen/internal/core/node"
 )
 
-// keepRevocations notes that the revocations in a state which an override has made void have to be repeated.
+// keepRevocations notes that the revocations in a state which an override or a restore has made void have to be repeated.
 func (t *Tracker) keepRevocations(void *pool.State) {
 	// A power cut can make a member forget that its last entries were committed. To repeat a revocation that was not does no harm.
-	if t.atStart != nil && t.atStart.Applied() > void.Applied() && forkIndex(t.atStart, t.node.Pool()) != 0 {
+	knewMore := t.atStart != nil && t.atStart.Applied() > void.Applied()
+	switch {
+	case knewMore && forkIndex(t.atStart, t.node.Pool()) != 0:
 		void = t.atStart
+	case knewMore && forkIndex(void, t.node.Pool()) == 0: // after a restore, nothing shows which of the two logs it is from
+		t.own.Revoking = append(t.own.Revoking, t.atStart.Snapshot())
 	}
 	t.atStart = nil
 	t.own.Revoking = append(t.own.Revoking, void.Snapshot())
@@ -23,6 +27,7 @@ func (t *Tracker) keepRevocations(void *pool.State) {
 func (t *Tracker) repeatRevocations() error {
 	var void *pool.State
 	var fork uint64
+	var overridden bool
 	var members []string
 	err := t.node.Do(func() {
 		if len(t.own.Revoking) == 0 || !t.node.Decides() {
@@ -35,6 +40,9 @@ func (t *Tracker) repeatRevocations() error {
 			return
 		}
 		void, fork = state, forkIndex(state, t.node.Pool())
+		if overridden = fork != 0; !overridden {
+			fork = earliestFork(void, t.node.Pool())
+		}
 		// One that responds may run VMs by now, so that decision is an operator's.
 		heard, _ := t.node.Reach()
 		members = revivedMembers(void, t.node.Pool(), fork, t.node.Pool().Members().All()&^heard.With(t.node.Self()))
@@ -42,7 +50,7 @@ func (t *Tracker) repeatRevocations() error {
 	if void == nil {
 		return err
 	}
-	if err := t.cfg.RepeatRevocations(t.node.Context(), void); err != nil {
+	if err := t.cfg.RepeatRevocations(t.node.Context(), void, overridden); err != nil {
 		return err
 	}
 	if err := t.cfg.Cluster.RepeatRedemptions(t.node.Context(), void, fork); err != nil {

@@ -1,6 +1,6 @@
 // Package overrides names the VMs that a quorum override has dropped, revived or rolled back, and the settings that it has undone. The
 // overriding host cannot know them, because it has missed those decisions. The members that made them find out when its log replaces
-// theirs, and then also repeat the revocations of access that it has missed. They report in the same way what the undetected restore of
+// theirs, and then also repeat the revocations of access that it has missed. They do the same for what the undetected restore of
 // a host has undone.
 //
 //	the replaced state ─┐
@@ -33,7 +33,8 @@ type Config struct {
 	Cluster *cluster.Cluster
 	State   string // the state directory
 	// RepeatRevocations takes from users what they had lost in a replaced state. It is called outside the loop until it succeeds.
-	RepeatRevocations func(context.Context, *pool.State) error
+	// Unless overridden is set, an undetected restore has replaced the state.
+	RepeatRevocations func(ctx context.Context, void *pool.State, overridden bool) error
 	// RemoveMember is the command leave, with its refusals.
 	RemoveMember func(ctx context.Context, name string) error
 }

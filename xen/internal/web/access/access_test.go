@@ -9,10 +9,12 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
+	"math"
 	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -102,6 +104,22 @@ func TestUsersFitIntoTheirDocument(t *testing.T) {
 	}
 	_, err := d.add("one-more", api.Viewer, "root", today)
 	assert.ErrorContains(t, err, "already has 50 users")
+	text, err := json.Marshal(d)
+	require.NoError(t, err)
+	assert.LessOrEqual(t, len(text), model.MaxDocument)
+}
+
+func TestOriginsFitIntoTheirDocument(t *testing.T) {
+	const ofUser, adoptedOfUser, ofAuthority = 6 + maxCredentials, 2, 2
+	late := origin{1e12 - 1, math.MaxUint32}
+	d := originsDocument{Format: format, Origins: map[grant]origin{}, Adopted: map[grant]origin{}}
+	for i := range maxUsers*ofUser + ofAuthority {
+		d.Origins[newGrant("any", i)] = late
+	}
+	for i := range maxUsers * adoptedOfUser {
+		d.Adopted[newGrant("any", i)] = late
+	}
+	d.Former = slices.Repeat([]grant{grantedAt("", late)}, maxFormer)
 	text, err := json.Marshal(d)
 	require.NoError(t, err)
 	assert.LessOrEqual(t, len(text), model.MaxDocument)

@@ -5,17 +5,22 @@ import (
 	"encoding/json"
 	"fmt"
 	"hash/crc32"
+	"maps"
+	"slices"
 
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
 	"holdfast/xen/internal/core/node"
 )
 
-// A member that returns after a quorum override may find a credential in the pool that its own history lacks. Either that history has
-// revoked it, or it was granted after the override. The credential's origin tells the two apart.
+// A member that returns after a quorum override or an undetected restore may find a credential in the pool that its own history lacks.
+// Either that history has revoked it, or it was granted after the two histories parted. The credential's origin tells the two apart.
 //
-// The revision of its document usually serves as the origin. The first change after an override would hide that the other credentials
-// in the document are older, so their origins are stored before that change.
+// The revision of its document serves as the origin at first. A change would hide that the other credentials in the document are
+// older, so their origins are stored before each change. They also record what the change revokes.
+
+// maxFormer is how many revoked grants are remembered. They fit into the document beside the origins of maxUsers.
+const maxFormer = 700
 
 var originsKey = model.DocumentKey{Number: node.DocumentGrantOrigins}
 
@@ -57,10 +62,17 @@ func (o origin) isIn(state *pool.State) bool {
 	return o[0] <= state.Applied() && originAt(state, o[0]) == o
 }
 
-// originsDocument has the origins that were stored after the last override.
+// grantedAt identifies one time that a grant was made. A role, for one, can be revoked and granted again.
+func grantedAt(each grant, o origin) grant { return newGrant("granted", each, fmt.Sprint(o)) }
+
+// originsDocument describes the grants as they were before the last change.
 type originsDocument struct {
 	Format  int              `json:"format"`
 	Origins map[grant]origin `json:"origins"`
+	// Adopted has the origins of grants that the next change takes over from a replaced history.
+	Adopted map[grant]origin `json:"adopted,omitempty"`
+	// Former has grantedAt for what earlier changes have revoked, the oldest first.
+	Former []grant `json:"former,omitempty"`
 }
 
 // grants is who has access in one state of the pool.
@@ -112,28 +124,39 @@ func (g *grants) originOf(each grant) origin {
 	if o, stored := g.stored.Origins[each]; stored {
 		return o
 	}
+	if o, adopted := g.stored.Adopted[each]; adopted {
+		return o
+	}
 	return originAt(g.state, g.revisions[each])
 }
 
-func (g *grants) origins() map[grant]origin {
-	all := map[grant]origin{}
-	for each := range g.revisions {
-		all[each] = g.originOf(each)
+// former returns grantedAt for the grants that this history is known to have revoked, the oldest first.
+func (g *grants) former() []grant {
+	former := slices.Clone(g.stored.Former)
+	for _, each := range slices.Sorted(maps.Keys(g.stored.Origins)) {
+		if _, kept := g.revisions[each]; !kept {
+			former = append(former, grantedAt(each, g.stored.Origins[each]))
+		}
 	}
-	return all
+	return former
+}
+
+// origins returns the document that describes the present grants.
+func (g *grants) origins() originsDocument {
+	former := g.former()
+	d := originsDocument{Format: format, Origins: map[grant]origin{}, Former: former[max(0, len(former)-maxFormer):]}
+	for each := range g.revisions {
+		d.Origins[each] = g.originOf(each)
+	}
+	return d
 }
 
 // storeOrigins returns the order that has to come before a change of the grants, if one is needed. It runs in the loop.
 func (m *Manager) storeOrigins() (order model.Order, needed bool) {
-	state := m.node.Pool()
-	if len(state.Overrides()) == 0 {
+	g := readGrants(m.node.Pool())
+	present := g.origins()
+	if maps.Equal(present.Origins, g.stored.Origins) {
 		return model.Order{}, false
 	}
-	g, present := readGrants(state), originAt(state, state.Applied()+1)
-	for each := range g.revisions {
-		if _, stored := g.stored.Origins[each]; !stored && g.originOf(each)[1] != present[1] {
-			return m.node.Write(originsKey, originsDocument{format, g.origins()}), true
-		}
-	}
-	return model.Order{}, false
+	return m.node.Write(originsKey, present), true
 }

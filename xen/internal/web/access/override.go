@@ -12,14 +12,18 @@ import (
 	"holdfast/xen/internal/core/events"
 )
 
-// RepeatRevocations revokes again what a quorum override has brought back. void is this member's state from before it heard of the
-// override. What was granted since the override stays, and it does not matter in which order members return, or how often they call.
-func (m *Manager) RepeatRevocations(ctx context.Context, void *pool.State) error {
+// RepeatRevocations revokes again what a quorum override, or else an undetected restore, has brought back. void is this member's state
+// from before it heard of that. What was granted since stays, and it does not matter in which order members return, or how often they call.
+func (m *Manager) RepeatRevocations(ctx context.Context, void *pool.State, overridden bool) error {
+	cause := "The restore of a host"
+	if overridden {
+		cause = "An override"
+	}
 	known := readGrants(void)
 	for {
 		var repeated []string
 		err := m.rewrite(ctx, func() (order model.Order, err error) {
-			order, repeated, err = m.nextRevocation(known)
+			order, repeated, err = m.nextRevocation(known, overridden)
 			return order, err
 		})
 		if errors.Is(err, errUpToDate) {
@@ -29,16 +33,16 @@ func (m *Manager) RepeatRevocations(ctx context.Context, void *pool.State) error
 			return err
 		}
 		if len(repeated) > 0 {
-			const text = "An override brought back access that had been revoked, so %s has revoked it again: %s. Check the events for its use."
-			m.cfg.Events.Say(events.Overridden, "", "", fmt.Sprintf(text, m.State().Self.Name, events.List(repeated)))
+			const text = "%s brought back access that had been revoked, so %s has revoked it again: %s. Check the events for its use."
+			m.cfg.Events.Say(events.Overridden, "", "", fmt.Sprintf(text, cause, m.State().Self.Name, events.List(repeated)))
 		}
 	}
 }
 
 // nextRevocation returns the next write that is needed and what it revokes, or errUpToDate. It runs in the loop.
-func (m *Manager) nextRevocation(void *grants) (model.Order, []string, error) {
+func (m *Manager) nextRevocation(void *grants, overridden bool) (model.Order, []string, error) {
 	n := m.node
-	r := revival{valid: readGrants(n.Pool()), void: void, adopted: map[grant]origin{}}
+	r := revival{valid: readGrants(n.Pool()), void: void, former: void.former(), overridden: overridden, adopted: map[grant]origin{}}
 	if max(r.valid.users.Format, r.valid.passwords.Format, r.valid.authority.Format) > format {
 		return model.Order{}, nil, errors.New("a later release has written the pool's users")
 	}
@@ -51,8 +55,10 @@ func (m *Manager) nextRevocation(void *grants) (model.Order, []string, error) {
 		if len(repeated) == 0 {
 			continue
 		}
-		if origins := r.originsWithAdopted(); origins != nil {
-			return n.Write(originsKey, originsDocument{format, origins}), nil, nil
+		if len(r.adopted) > 0 && !maps.Equal(r.adopted, r.valid.stored.Adopted) {
+			origins := r.valid.origins()
+			origins.Adopted = r.adopted
+			return n.Write(originsKey, origins), nil, nil
 		}
 		return n.Write(step.key, document), repeated, nil
 	}
@@ -62,9 +68,11 @@ func (m *Manager) nextRevocation(void *grants) (model.Order, []string, error) {
 	return model.Order{}, nil, errUpToDate
 }
 
-// revival compares the pool's grants with those of a history that an override has made void.
+// revival compares the pool's grants with those of a history that an override or a restore has made void.
 type revival struct {
 	valid, void *grants
+	former      []grant // of void
+	overridden  bool    // an override separates the two histories
 	// adopted are the grants of void that take the place of revoked ones. They keep their origins, so that a member which knows more of
 	// that history can replace them again, and one which knows less cannot.
 	adopted map[grant]origin
@@ -75,22 +83,17 @@ func (r *revival) wasRevoked(g grant) bool {
 	if _, kept := r.void.revisions[g]; kept {
 		return false
 	}
+	if slices.Contains(r.former, grantedAt(g, r.valid.originOf(g))) {
+		return true
+	}
+	// Void may have forgotten it, or an earlier release may have revoked it. Only an override shows which indexes both histories share.
+	if !r.overridden {
+		return false
+	}
 	return r.valid.originOf(g).isIn(r.void.state) || originAt(r.valid.state, r.valid.revisions[g]).isIn(r.void.state)
 }
 
 func (r *revival) adopt(g grant) { r.adopted[g] = r.void.originOf(g) }
-
-// originsWithAdopted returns the origins to store before the adopted grants are written, or nil if they are stored.
-func (r *revival) originsWithAdopted() map[grant]origin {
-	for g, o := range r.adopted {
-		if r.valid.stored.Origins[g] != o {
-			origins := r.valid.origins()
-			maps.Copy(origins, r.adopted)
-			return origins
-		}
-	}
-	return nil
-}
 
 // inVoid returns a user of the pool as void has it, or nil. A namesake is another user.
 func (r *revival) inVoid(u User) *User {

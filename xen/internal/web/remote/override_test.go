@@ -3,6 +3,7 @@ package remote_test
 import (
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"connectrpc.com/connect"
@@ -140,5 +141,83 @@ func TestOverrideRevivesNoAuthority(t *testing.T) {
 		require.Equal(t, replacement, p.link(p.B, "", "").CaPem)
 		p.trust()
 		require.Equal(t, unauthorized, script.status())
+	})
+}
+
+// imageOfB returns an image of b whose restore only a can detect.
+func (p *pool) imageOfB() *daemontest.Member {
+	p.switchOff(p.W)
+	synctest.Wait()
+	return p.Clone(p.B)
+}
+
+// restoreB lets b and w continue from an image.
+func (p *pool) restoreB(image *daemontest.Member) {
+	p.switchOff(p.A)
+	p.B.PowerOff()
+	image.Remote, p.urls[image] = p.B.Remote, p.urls[p.B]
+	p.B = image
+	p.B.Start()
+	p.bringBack(p.W)
+}
+
+func TestUnnoticedRestoreRevivesNoAccess(t *testing.T) {
+	inPool(t, func(t *testing.T, p *pool) {
+		for _, user := range []string{"removed", "changed", "reset-later"} {
+			p.addUser(user, "admin")
+		}
+		loggedOut, demoted, kept := p.bearer("script", "admin"), p.bearer("demoted", "admin"), p.bearer("script", "admin")
+		promoted := p.bearer("promoted-later", "admin")
+		p.invite("promoted-later", "viewer")
+		token := p.invite("invited", "admin")
+		image := p.imageOfB()
+
+		p.setPassword(&v1.SetPasswordRequest{User: "changed", Password: secondPassword})
+		p.setPassword(&v1.SetPasswordRequest{User: "reset-later", Password: secondPassword})
+		require.Equal(t, ok, loggedOut.post(rpc.AccessLogOutProcedure, "{}").StatusCode)
+		p.invite("demoted", "viewer")
+		require.Equal(t, ok, p.anonymous(p.A).post(rpc.AccessRedeemProcedure, secretBody(token.Secret)).StatusCode)
+		p.remove("removed")
+
+		p.restoreB(image)
+		require.True(t, p.admits("removed", firstPassword), "b cannot know better")
+		// These get indexes that the lost part of the log had too.
+		p.setPasswordOnB(&v1.SetPasswordRequest{User: "added-later", Role: "admin", Hash: firstHash()})
+		p.setPasswordOnB(&v1.SetPasswordRequest{User: "reset-later", Password: "third password"})
+		_, err := local(p.B).InviteUser(t.Context(), connect.NewRequest(&v1.InviteUserRequest{User: "promoted-later", Role: "admin"}))
+		require.NoError(t, err)
+		p.bringBack(p.A)
+
+		for _, user := range []string{"removed", "changed", "reset-later"} {
+			assert.False(t, p.admits(user, firstPassword), user)
+		}
+		assert.Equal(t, unauthorized, loggedOut.at(p.B).status())
+		assert.Equal(t, "viewer", demoted.at(p.B).whoAmI().Role)
+		assert.Equal(t, unauthorized, p.anonymous(p.B).post(rpc.AccessRedeemProcedure, secretBody(token.Secret)).StatusCode)
+
+		assert.True(t, p.admits("changed", secondPassword))
+		assert.True(t, p.admits("reset-later", "third password"))
+		assert.True(t, p.admits("added-later", firstPassword))
+		assert.Equal(t, "admin", promoted.at(p.B).whoAmI().Role)
+		assert.Equal(t, "admin", kept.at(p.B).whoAmI().Role)
+		assert.Contains(t, p.history(p.A), "The restore of a host brought back access")
+	})
+}
+
+func TestUnnoticedRestoreRevivesNoAuthority(t *testing.T) {
+	inPool(t, func(t *testing.T, p *pool) {
+		script := p.bearer("script", "admin")
+		image := p.imageOfB()
+		_, err := local(p.A).RemoveUser(t.Context(), connect.NewRequest(&v1.RemoveUserRequest{All: true}))
+		require.NoError(t, err)
+		time.Sleep(5 * time.Second)
+		replacement := p.link(p.A, "", "").CaPem
+		p.restoreB(image)
+		require.Equal(t, ok, script.at(p.B).status())
+
+		p.bringBack(p.A)
+		require.Equal(t, replacement, p.link(p.B, "", "").CaPem)
+		p.trust()
+		require.Equal(t, unauthorized, script.at(p.B).status())
 	})
 }
