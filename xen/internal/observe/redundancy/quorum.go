@@ -12,6 +12,17 @@ func (e *Evidence) able() model.NodeSet {
 	return e.Voters & e.Heard & e.Answered &^ (e.CatchingUp | e.unableToVote())
 }
 
+// expiringVotes returns the voters that are leaving the pool, or have left it, if too few members stay to take their votes over. Such a
+// vote ends without an operator, perhaps between the loss of a host and the failover, so nothing may count on it.
+func (e *Evidence) expiringVotes() model.NodeSet {
+	const fewestToSurviveALoss = 3
+	staying := e.Members.All() &^ e.Members.Leaving
+	if staying.Len() >= fewestToSurviveALoss {
+		return 0
+	}
+	return e.Voters &^ staying
+}
+
 // majority returns how many voters a decision takes.
 func (e *Evidence) majority() int { return e.Voters.Len()/2 + 1 }
 
@@ -48,7 +59,7 @@ func (j *judge) deciders(lost model.NodeID) (members model.NodeSet) {
 	if !j.Quorum {
 		return 0
 	}
-	able := j.able().Without(lost)
+	able := j.able().Without(lost) &^ j.expiringVotes()
 	for leader := range able.All() {
 		contacts := model.Nodes(leader)
 		for id := range (j.Hears[leader] & j.Heard).Without(lost).All() {

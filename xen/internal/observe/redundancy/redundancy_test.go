@@ -69,6 +69,14 @@ func TestJudge(t *testing.T) {
 		{"a voter is catching up", func(e *Evidence, _ *VM) { e.CatchingUp = model.Nodes(w) }, false, atRisk,
 			quorumAtRisk + " w is still catching up with the pool's log, and cannot vote yet."},
 		{"a voter does not answer", func(e *Evidence, _ *VM) { e.Answered = e.Answered.Without(w) }, false, atRisk, quorumAtRisk + " w does not answer."},
+		{"a voter is leaving, and a non-voter will take its place", func(e *Evidence, _ *VM) {
+			e.Voters, e.Members.Leaving = model.Nodes(a, b, c), model.Nodes(c)
+		}, true, redundant, fine},
+		{"the third member is leaving", func(e *Evidence, _ *VM) {
+			e.Voters, e.Members = model.Nodes(a, b, c), pool.Members{Hosts: model.Nodes(a, b, c), Leaving: model.Nodes(c)}
+		}, false, atRisk, quorumAtRisk + " c is leaving, and too few members remain to vote."},
+		{"the third member has left, and still votes", func(e *Evidence, _ *VM) { e.Members = pool.Members{Hosts: model.Nodes(a, b)} }, false, atRisk,
+			quorumAtRisk + " w is leaving, and too few members remain to vote."},
 		{"only a connects the other voters", func(e *Evidence, _ *VM) { e.cut(b, w) }, false, atRisk,
 			"If a fails now, the pool loses quorum, and no VM can fail over."},
 		{"the second home does not vote, and reaches only a", func(e *Evidence, _ *VM) { e.Voters = model.Nodes(a, c, w); e.cut(b, w); e.cut(b, c) },

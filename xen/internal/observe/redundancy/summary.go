@@ -103,7 +103,9 @@ func (j *judge) quorumRisk() string {
 	if needed := j.neededForQuorum(); !needed.Empty() {
 		// An operator plans with hosts, so the witness is named only if it alone is needed.
 		text := fmt.Sprintf("If %s fails now, the pool loses quorum, and no VM can fail over.", either(j.names(cmp.Or(needed&j.Members.Hosts, needed))))
-		if behind := j.Voters & j.Heard & j.CatchingUp; !behind.Empty() {
+		if leaving := j.expiringVotes(); !leaving.Empty() {
+			text += " " + agree(events.List(j.names(leaving)), leaving.Len(), "is", "are") + " leaving, and too few members remain to vote."
+		} else if behind := j.Voters & j.Heard & j.CatchingUp; !behind.Empty() {
 			text += " " + agree(events.List(j.names(behind)), behind.Len(), "is", "are") + " still catching up with the pool's log, and cannot vote yet."
 		} else if mute := j.Voters & j.Heard &^ j.Answered; !mute.Empty() {
 			text += " " + agree(events.List(j.names(mute)), mute.Len(), "does", "do") + " not answer."
