@@ -75,4 +75,6 @@ func (c Claim) covers(path, identity string) bool {
 type SetAside struct {
 	VM     string `json:"vm"`
 	Folder string `json:"folder"`
+	// OnDevice says that the copy has left no folder, because all its disks are the VM's own devices. Folder is the first of those then.
+	OnDevice bool `json:"onDevice,omitempty"`
 }

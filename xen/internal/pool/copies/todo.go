@@ -21,9 +21,11 @@ import (
 // control log, so that every member reports them, even while that host is down.
 type unusedDisks struct {
 	VM string `json:"vm"`
-	// Path is the folder to which a copy was set aside or, with Claimed, the first disk of a VM that the pool no longer has.
-	Path    string `json:"path"`
-	Claimed bool   `json:"claimed,omitempty"`
+	// Path is the folder to which a copy was set aside or, with OnDevice, the first device of one that has no folder. With Claimed it is
+	// the first disk of a VM that the pool no longer has.
+	Path     string `json:"path"`
+	Claimed  bool   `json:"claimed,omitempty"`
+	OnDevice bool   `json:"onDevice,omitempty"`
 }
 
 // maxPublished keeps the list within the size of a document. The others follow when these are dealt with.
@@ -43,6 +45,10 @@ func ToDo(n *node.Node) (items []todo.Item) {
 			kind := todo.CopySetAside
 			format := "a copy of %s was set aside on %s: see %s, and any device that it was on. It may have data that no other copy has. " +
 				"When you have checked it, delete that folder, or keep it and run: %s"
+			if u.OnDevice {
+				format = "a copy of %s was set aside on %s: see %s, and any other device that it was on. It may have data that no other copy has. " +
+					"When you have checked it, run: %s"
+			}
 			if u.Claimed {
 				kind = todo.OrphanedDisks
 				format = "the pool no longer has %s, but %s still has its disks, such as %s. Protect the VM again, or hand them back: %s"
@@ -104,7 +110,7 @@ func (k *Keeper) publication() model.Order {
 		found = append(found, unusedDisks{VM: c.Name, Path: c.Path, Claimed: true})
 	}
 	for _, s := range k.cfg.Volumes.Claims().SetAside() {
-		found = append(found, unusedDisks{VM: s.VM, Path: s.Folder})
+		found = append(found, unusedDisks{VM: s.VM, Path: s.Folder, OnDevice: s.OnDevice})
 	}
 	found = found[:min(len(found), maxPublished)]
 	key := unusedKey(k.node.Self())

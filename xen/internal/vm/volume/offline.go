@@ -124,6 +124,8 @@ func (v *Volume) saySetAside(r *Released) {
 		folder := r.folder
 		if folder != "" {
 			o.claims.NoteSetAside(claim.SetAside{VM: o.owner.Name, Folder: folder})
+		} else if len(devices) > 0 {
+			o.claims.NoteSetAside(claim.SetAside{VM: o.owner.Name, Folder: devices[0], OnDevice: true})
 		}
 		if len(devices) < disks {
 			folder = cmp.Or(folder, o.place.Folder)

@@ -59,6 +59,7 @@ func TestSetAsideNamesWhereTheChangeIs(t *testing.T) {
 			})
 
 			require.Contains(t, v.onlyEvent(), "see "+where+" on ")
+			require.Equal(t, []claim.SetAside{{VM: "db", Folder: where, OnDevice: own != ""}}, v.opener.claims.SetAside())
 			kept, err := os.ReadFile(after)
 			require.NoError(t, err)
 			require.Equal(t, image, kept)
