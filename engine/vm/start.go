@@ -93,6 +93,19 @@ func (v *VM) confirm() {
 	}
 }
 
+// shutDownWithoutDisk applies a stop to a foreign instance that cannot be taken over, because its copy does not open. The guest may
+// never obey, but its time has to run: otherwise nobody would report it, and no timeout could end it.
+func (v *VM) shutDownWithoutDisk() {
+	i := &v.instance
+	if i.state != foreign || !v.cfg.Off {
+		return
+	}
+	wasAsked := i.offBy != 0
+	if (wasAsked || v.disk.unfit(false)) && i.shutDown() {
+		v.endGuest()
+	}
+}
+
 // onlyMemory reports whether an instance that an earlier life left behind is worth waiting for its disk: as far as this home knows, the
 // other one has no checkpoint.
 func (v *VM) onlyMemory() bool {

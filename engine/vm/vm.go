@@ -187,6 +187,7 @@ func (v *VM) reconcilePrimary() {
 		}
 	case foreign:
 		v.confirm()
+		v.shutDownWithoutDisk()
 	case running:
 		v.run()
 	}
