@@ -87,7 +87,8 @@
 //     lasts for 20 s.
 //   - A guest that has died with its QEMU counts as running for the outcome of an operation until its domain is destroyed, or the
 //     evidence expires. A migration gets no such allowance for a twin that died before the guest was suspended.
-//   - A guest that hangs on an unreadable block cannot shut down, so stop may keep waiting if to-dos report both.
+//   - A guest that hangs on an unreadable block, or on a device without an identity that is not recognized, cannot shut down. So stop
+//     and start may keep waiting if to-dos report both.
 //   - After an incident with a power cut, a device without an identity may need an operator, as after any other power cut.
 //   - No traffic is redirected through a remote host, which has no replication link.
 //   - A block rots only if another host has it intact, and only after the pool has had 5 s at rest to make checksums. If a later power

@@ -18,6 +18,7 @@ import (
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/api/holdfast/v1/holdfastv1connect"
+	"holdfast/xen/internal/core/todo"
 )
 
 // This file holds the record of each operation against what has happened. effects.go says what each command has to bring about.
@@ -297,6 +298,10 @@ func (w *world) hasCauseToWait(op *operation) bool {
 	switch op.Command {
 	case "stop":
 		return w.cannotShutDown(op.Vm, s)
+	case "start": // it lets a guest complete its shutdown first
+		if w.cannotShutDown(op.Vm, s) {
+			return true
+		}
 	case "backup", "store_backup", "take_snapshot", "delete_snapshot":
 		return false
 	case "maintain":
@@ -315,10 +320,11 @@ func (w *world) hasCauseToWait(op *operation) bool {
 	return op.Vm == "" && !s.Redundant
 }
 
-// cannotShutDown reports whether a guest that was asked to shut down hangs on an unreadable block, and to-dos report both.
+// cannotShutDown reports whether a guest that was asked to shut down hangs on an unreadable block or on a device that is not
+// recognized, and to-dos report both.
 func (w *world) cannotShutDown(name string, s *v1.StatusResponse) bool {
 	g := w.vm(name).running()
-	if g == nil || g.asked.IsZero() || !g.getsIOErrors {
+	if g == nil || g.asked.IsZero() {
 		return false
 	}
 	reports := func(what string) bool {
@@ -326,5 +332,9 @@ func (w *world) cannotShutDown(name string, s *v1.StatusResponse) bool {
 			return strings.Contains(text, " of "+name) && strings.Contains(text, what)
 		})
 	}
-	return reports("cannot be read on") && reports("has not shut down yet")
+	hasBadBlock := g.getsIOErrors && reports("cannot be read on")
+	lacksDevice := g.m.anonymous && slices.ContainsFunc(s.ToDoItems, func(item *v1.ToDo) bool {
+		return todo.Is(item, todo.DeviceUnrecognized) && item.Vm == name && item.Member == g.m.name()
+	})
+	return (hasBadBlock || lacksDevice) && reports("has not shut down yet")
 }
