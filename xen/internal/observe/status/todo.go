@@ -120,6 +120,14 @@ func (w *view) memberToDo(m *v1.Member) (items []todo.Item) {
 	}
 	kept := w.cfg.Inventory.KeptVersions(id)
 	for _, vm := range slices.Sorted(maps.Keys(kept)) {
+		if why := kept[vm].Unsaved; why != "" {
+			text := fmt.Sprintf("a repair or resync of %s waits, because %s cannot save the blocks that it would overwrite: %s. "+
+				"Free space in disks.folder there, or move the files in its .differing elsewhere.", vm, m.Name, why)
+			items = append(items, todo.VersionsUnsaved.Item(vm, m.Name, text))
+		}
+		if kept[vm].Count == 0 {
+			continue
+		}
 		files := kept[vm].First
 		if more := kept[vm].Count - 1; more > 0 {
 			files += fmt.Sprintf(" and %d more beside it", more)

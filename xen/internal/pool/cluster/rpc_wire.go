@@ -259,4 +259,6 @@ type HomeState struct {
 type KeptVersions struct {
 	First string `json:"first"`
 	Count int    `json:"count"`
+	// Unsaved is why a repair or a resync waits to save more, or empty.
+	Unsaved string `json:"unsaved,omitempty"`
 }

@@ -56,10 +56,19 @@ func (inv *Inventory) KeptVersions(host model.NodeID) map[string]cluster.KeptVer
 	}
 	found := map[string]cluster.KeptVersions{}
 	for _, v := range inv.cfg.Guests.All() {
-		if disks := v.Volume(); disks != nil {
-			if paths := disks.KeptVersions(); len(paths) > 0 {
-				found[v.Definition().Name] = cluster.KeptVersions{First: paths[0], Count: len(paths)}
-			}
+		disks := v.Volume()
+		if disks == nil {
+			continue
+		}
+		var kept cluster.KeptVersions
+		if paths := disks.KeptVersions(); len(paths) > 0 {
+			kept.First, kept.Count = paths[0], len(paths)
+		}
+		if err := disks.UnsavedVersions(); err != nil {
+			kept.Unsaved = err.Error()
+		}
+		if kept != (cluster.KeptVersions{}) {
+			found[v.Definition().Name] = kept
 		}
 	}
 	return found

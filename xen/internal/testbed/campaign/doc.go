@@ -79,7 +79,6 @@
 //     later ones. The writes of both sides must still be kept, and a to-do must say that a VM runs without some, unless only a
 //     machine that is no member has them. Once all members are back, an image of a VM that is off needs those of every copy in sync.
 //   - A write that only a restored host had, in a volume that is newer than its records, may be kept as a saved version of its block.
-//     It is not required if the volume was mirrored when the image was taken, and a restored checksum that is no hint contradicts it.
 //   - A probe waits 4 s after a fault and 1 s after a command, because members need time to learn of them. While a host has a fault
 //     that shows only on use, such as a failing disk or a kernel that was removed while its daemon ran, it cuts no power, and demands
 //     only that the VMs reply. A guest at level none whose host is unplugged or has a failed disk only has to keep running.

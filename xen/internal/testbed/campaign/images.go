@@ -21,14 +21,13 @@ const countTime = 2 * time.Second
 
 // systemImage describes the image that package storage keeps.
 type systemImage struct {
-	taken    time.Time
-	foreign  map[string][]byte
-	mirrored []mirroredVolume
+	taken   time.Time
+	foreign map[string][]byte
 }
 
 func (w *world) saveImage(m *machine) error {
 	w.quiesce()
-	m.image = &systemImage{time.Now(), maps.Clone(m.foreign), w.mirroredVolumes(m)}
+	m.image = &systemImage{time.Now(), maps.Clone(m.foreign)}
 	return m.storage.Save()
 }
 
@@ -115,9 +114,6 @@ func (w *world) restoreUnnoticed(m *machine, withCopies, withVolumes bool) error
 	}
 	if withCopies {
 		w.noteUnrecorded(m)
-	}
-	if withCopies && !withVolumes {
-		w.giveUpContradictedWrites(m)
 	}
 	w.allowSplit()
 	m.powerOn()

@@ -47,7 +47,7 @@ func (m *machine) noteOpen(path string) {
 	if filepath.Base(path) != "marks" {
 		return
 	}
-	w, name, slots := m.w, filepath.Base(filepath.Dir(path)), unsecuredSlots(path, coldSlots)
+	w, name, slots := m.w, filepath.Base(filepath.Dir(path)), unsecuredSlots(path)
 	w.locked(func() {
 		for _, r := range w.copyRots {
 			if r.host != m || r.of.name != name || !slices.Contains(slots, r.slot) {
@@ -103,8 +103,8 @@ func (g *guest) writeBackSaved() {
 	}
 }
 
-// unsecuredSlots returns those of the first slots whose checksums a power cut voids, according to the write-intent log of a closed copy.
-func unsecuredSlots(path string, count int) (slots []int) {
+// unsecuredSlots returns the cold slots whose checksums a power cut voids, according to the write-intent log of a closed copy.
+func unsecuredSlots(path string) (slots []int) {
 	file, err := device.ReadOnly.Open(path, 0)
 	if err != nil {
 		return nil
@@ -116,7 +116,7 @@ func unsecuredSlots(path string, count int) (slots []int) {
 	}
 	defer log.Close()
 	state, extentBytes := log.State(), int(log.Head().ExtentSectors)*disk.Sector
-	for slot := range count {
+	for slot := range coldSlots {
 		if x := uint32(slot * slotSize / extentBytes); state.Marked.Has(x) && (!state.Clean || state.Blind.Has(x)) {
 			slots = append(slots, slot)
 		}

@@ -15,7 +15,7 @@ import (
 	"holdfast/xen/internal/core/events"
 )
 
-// disputedFolder, in the folder for copies, has the data that a scrub or a resync has given up although no checksum showed it to be wrong.
+// disputedFolder, in the folder for copies, has the data that a scrub or a resync has given up without proof that it was wrong.
 const disputedFolder = ".differing"
 
 // interruptedSuffix ends the name of such a file that a power cut explains. It gets no to-do.
@@ -59,27 +59,29 @@ func (v *Volume) saveVersion(g *geometry, version disk.Version) (where, path str
 	return g.describe(version.At), path, v.store.saveDisputed(path, version.Data)
 }
 
-// saveInterrupted is saveVersion for data that needs no operator. Several versions go into one tar archive, because each file takes flushes.
-func (v *Volume) saveInterrupted(g *geometry, versions []disk.Version) (where, path string, err error) {
-	content, suffix := versions[0], interruptedSuffix
+// saveWithoutToDo is saveVersion for data that needs no operator, which a suffix marks. Several versions go into one tar archive, because
+// each file takes flushes. The caller has to wait after an error, so that raises a to-do.
+func (v *Volume) saveWithoutToDo(g *geometry, versions []disk.Version, suffix string) (where, path string, err error) {
+	content := versions[0]
 	if len(versions) > 1 {
-		suffix += ".tar"
-		if content.Data, err = v.archiveVersions(g, versions); err != nil {
+		if content.Data, err = v.archiveVersions(g, versions, suffix); err != nil {
 			return "", "", err
 		}
+		suffix += ".tar"
 	}
 	if path = v.versionPath(g, content) + suffix; !exists(path) {
 		err = v.store.saveDisputed(path, content.Data)
 	}
+	v.noteSaving(err)
 	return g.describe(content.At), path, err
 }
 
 // archiveVersions returns a tar archive with the file that each version would have on its own.
-func (v *Volume) archiveVersions(g *geometry, versions []disk.Version) ([]byte, error) {
+func (v *Volume) archiveVersions(g *geometry, versions []disk.Version, suffix string) ([]byte, error) {
 	var archive bytes.Buffer
 	w := tar.NewWriter(&archive)
 	for _, version := range versions {
-		name := filepath.Base(v.versionPath(g, version)) + interruptedSuffix
+		name := filepath.Base(v.versionPath(g, version)) + suffix
 		if err := w.WriteHeader(&tar.Header{Name: name, Mode: 0o600, Size: int64(len(version.Data))}); err != nil {
 			return nil, err
 		}
@@ -113,10 +115,12 @@ func (g *geometry) locate(at int64) (name string, offset int64) {
 }
 
 func (s *Store) saveDisputed(path string, data []byte) error {
-	if room, err := s.space.Room(s.cfg.Folder); err == nil && room-int64(len(data)) < spillReserve {
-		return errors.New(s.cfg.Folder + " is nearly full")
-	}
 	folder := filepath.Dir(path)
+	if room, err := s.space.Room(s.cfg.Folder); err == nil {
+		if err := s.versionSpace.take(folder, int64(len(data)), room); err != nil {
+			return err
+		}
+	}
 	if err := os.MkdirAll(folder, 0o700); err != nil {
 		return err
 	}

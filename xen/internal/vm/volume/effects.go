@@ -1,6 +1,7 @@
 package volume
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -126,7 +127,7 @@ func (v *Volume) localIO(e *model.Effect) {
 	case e.IO.Op != model.OpWrite:
 		v.start(operation{do: v.offline.flush(v.flushOf(e.IO.Disk)), done: func(err error) { v.report(model.EventDisk, id, err) }})
 	case e.Flags.Has(model.FlagRemote): // a repair with what the peer has read
-		v.write(id, e.IO, v.payloads.fromPeer.Take(e.Session, id))
+		v.repairSectors(id, e.IO, v.payloads.fromPeer.Take(e.Session, id))
 	default:
 		v.write(id, e.IO, v.guestWrite(id, e.IO).Held())
 	}
@@ -264,16 +265,47 @@ func (v *Volume) writeExtent(e *model.Effect) {
 			data.Bytes = c.KeepUntouched(extent, data.Bytes, state)
 			v.saveUnproven(&g, c.Unproven(extent, data.Bytes))
 		}
+		if err := v.saveBeforeOverwrite(&g, c, int64(extent)*size, int(size), data.Bytes); err != nil {
+			return err
+		}
 		return overwriteExtent(permit, c, extent, data, unsure)
 	}
 	if parts := slices.Clone(e.Data); len(parts) > 0 {
-		overwrite = func(c *disk.Copy) error { return overwriteParts(permit, c, extent, parts, data.Bytes) }
-	} else if e.Proof != nil && e.Proof.InSync && !unsure {
-		overwrite = v.keepingDisputed(extent, data.Bytes, overwrite)
+		overwrite = func(c *disk.Copy) error {
+			versions, err := c.ContradictedParts(extent, parts, data.Bytes)
+			if err = cmp.Or(err, v.saveContradicted(&g, versions)); err != nil {
+				return err
+			}
+			return overwriteParts(permit, c, extent, parts, data.Bytes)
+		}
+	} else if e.Proof != nil && e.Proof.InSync {
+		if overwrite = unlessUnsaved(overwrite); !unsure {
+			overwrite = v.keepingDisputed(extent, data.Bytes, overwrite)
+		}
 	}
 	v.start(operation{
 		outsideEpoch: true,
 		do:           v.preserving(int64(extent)*size, size, overwrite),
+		done:         func(err error) { v.report(model.EventDisk, id, err) },
+	})
+}
+
+// repairSectors writes what the peer has read to sectors that this copy could not read.
+func (v *Volume) repairSectors(id uint64, io model.IO, data sums.Data) {
+	g, at, size := v.geometry, int64(io.Sector)*disk.Sector, int64(io.Count)*disk.Sector
+	repair := func(c *disk.Copy) error {
+		if data.Bytes == nil {
+			return errEvicted
+		}
+		defer data.Lease.Release()
+		if err := v.saveBeforeOverwrite(&g, c, at, int(size), data.Bytes); err != nil {
+			return err
+		}
+		return c.WriteSummed(io.Sector, data, io.FUA)
+	}
+	v.start(operation{
+		outsideEpoch: true,
+		do:           v.preserving(at, size, unlessUnsaved(repair)),
 		done:         func(err error) { v.report(model.EventDisk, id, err) },
 	})
 }

@@ -52,7 +52,6 @@ type referee struct {
 	ioTimeout time.Duration // the mirror's
 	former    model.NodeID  // the host with an old copy that is asked in place of the other home, or NoNode
 
-	savedBytes   atomic.Int64 // of the other copy's versions that need no operator
 	pausedUntil  atomic.Pointer[time.Time]
 	saidReplaced atomic.Bool
 	saidKept     atomic.Bool
@@ -105,7 +104,11 @@ func (r *referee) judgeBatch(ctx context.Context, c *disk.Copy, doubts []disk.Do
 		}
 	}
 	if len(replaced) > 0 {
-		staying = append(staying, r.overrule(c, &view.geometry, permit, replaced)...)
+		left, err := r.overrule(c, &view.geometry, permit, replaced)
+		if err != nil {
+			return err
+		}
+		staying = append(staying, left...)
 	}
 	return r.keepOthers(ctx, &view.geometry, staying)
 }
@@ -163,28 +166,31 @@ func (view *refereeView) overrulePermit(self model.NodeID, other *model.CopyReco
 }
 
 // overrule gives doubtful blocks the other copy's versions, and returns those for which it could not. The records cannot show that the
-// other disk has ignored a flush, so the versions that lose are saved first. Without space for that, the better version still wins.
-func (r *referee) overrule(c *disk.Copy, g *geometry, permit mirror.Permit, doubts []disk.Doubt) (left []disk.Doubt) {
+// other disk has ignored a flush, so the versions that lose are saved first.
+func (r *referee) overrule(c *disk.Copy, g *geometry, permit mirror.Permit, doubts []disk.Doubt) (left []disk.Doubt, err error) {
 	v := r.v
 	var own []disk.Version
 	for _, d := range doubts {
 		own = append(own, d.Version)
 	}
-	where, path, saveErr := v.saveInterrupted(g, own)
-	v.env.Failed("save doubtful blocks", saveErr)
-	left, err := overruleBlocks(permit, c, doubts)
+	where, path, err := v.saveWithoutToDo(g, own, interruptedSuffix)
+	v.env.Failed("save doubtful blocks", err)
+	if err != nil {
+		return nil, err
+	}
+	left, err = overruleBlocks(permit, c, doubts)
 	v.env.Failed("replace doubtful blocks", err)
 	if err != nil {
-		return doubts
+		return doubts, nil
 	}
-	if saveErr == nil && len(left) < len(doubts) && (slices.ContainsFunc(doubts, looksDamaged) || !r.saidReplaced.Swap(true)) {
+	if len(left) < len(doubts) && (slices.ContainsFunc(doubts, looksDamaged) || !r.saidReplaced.Swap(true)) {
 		v.node.Soon(func() { v.env.Say(events.DoubtReplaced, where, path) })
 	}
-	return left
+	return left, nil
 }
 
-// keepOthers saves the other copy's versions of doubtful blocks, except for zeros. If one that needs an operator cannot be saved, the
-// resync waits, as it would for space on its target.
+// keepOthers saves the other copy's versions of doubtful blocks, except for zeros. If one cannot be saved, the resync waits, as it
+// would for space on its target.
 func (r *referee) keepOthers(ctx context.Context, g *geometry, doubts []disk.Doubt) error {
 	v := r.v
 	var interrupted []disk.Version
@@ -199,27 +205,18 @@ func (r *referee) keepOthers(ctx context.Context, g *geometry, doubts []disk.Dou
 		default:
 			where, path, err := v.saveVersion(g, other)
 			v.env.Failed("save the other version of a doubtful block", err)
+			v.noteSaving(err)
 			if err != nil {
 				return err
 			}
 			v.node.Soon(func() { v.env.Say(events.DoubtKept, where, path) })
 		}
 	}
-	if len(interrupted) > 0 {
-		v.env.Failed("save the other versions of interrupted writes", r.keepInterrupted(g, interrupted))
+	if len(interrupted) == 0 {
+		return nil
 	}
-	return nil
-}
-
-// keepInterrupted saves versions that need no operator. An outdated copy can differ by all that a busy guest wrote just before the cut, so
-// they get at most half of the free space.
-func (r *referee) keepInterrupted(g *geometry, versions []disk.Version) error {
-	v, folder := r.v, r.v.store.cfg.Folder
-	saved := r.savedBytes.Add(int64(len(versions)) * sums.Block)
-	if room, err := v.store.space.Room(folder); err == nil && saved > room {
-		return errors.New("they have taken half of the free space in " + folder)
-	}
-	where, path, err := v.saveInterrupted(g, versions)
+	where, path, err := v.saveWithoutToDo(g, interrupted, interruptedSuffix)
+	v.env.Failed("save the other versions of interrupted writes", err)
 	if err == nil && !r.saidKept.Swap(true) {
 		v.node.Soon(func() { v.env.Say(events.InterruptedKept, where, path) })
 	}

@@ -13,23 +13,43 @@ import (
 // keptInterval is how often disputedFolder is listed, because only an operator deletes its files.
 const keptInterval = 10 * time.Second
 
-// versionName matches the names from versionPath, and captures the VM. It leaves out those with interruptedSuffix.
+// versionName matches the names from versionPath, and captures the VM. It leaves out those with a suffix.
 var versionName = regexp.MustCompile(`^(.+)-[^-]+-\d+-[0-9a-f]{8}$`)
 
 // keptVersions belongs to the loop.
 type keptVersions struct {
 	paths    []string
 	listedAt time.Time
+
+	unsaved       error // why a repair or a resync waits to save versions, or nil
+	saidCorruptAt time.Time
 }
 
 // KeptVersions returns the files with versions of the VM's blocks that an operator has to look at.
 func (v *Volume) KeptVersions() []string { return v.kept.paths }
+
+// UnsavedVersions returns why a repair or a resync cannot save the blocks that it would overwrite, or nil if none waits for that.
+func (v *Volume) UnsavedVersions() error { return v.kept.unsaved }
+
+// noteSaving takes the result of saving versions for which a repair or a resync waits. Any goroutine may call it.
+func (v *Volume) noteSaving(err error) {
+	v.node.Soon(func() { v.kept.unsaved = err })
+}
+
+// needsOverwrite reports whether the copy has bad blocks, or some copy of the VM is out of date.
+func (v *Volume) needsOverwrite() bool {
+	c := v.env.Config()
+	return len(v.scrub.bad) > 0 || c.InSync != c.Homes || !c.Homes.Has(v.node.Self())
+}
 
 func (v *Volume) pollKeptVersions() {
 	if !node.Due(v.kept.listedAt, keptInterval) {
 		return
 	}
 	v.kept.listedAt = time.Now()
+	if !v.needsOverwrite() {
+		v.kept.unsaved = nil
+	}
 	v.monitor.AddOnce("kept versions", func() {
 		folder := filepath.Join(v.store.cfg.Folder, disputedFolder)
 		entries, _ := os.ReadDir(folder) // most hosts have no such folder

@@ -1,6 +1,7 @@
 package volume
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -120,7 +121,17 @@ func (v *Volume) storeEntry(e *model.Effect) {
 	entry := recovery.Entry{Seq: e.Seq, Sector: e.IO.Sector, Count: e.IO.Count, Payload: inbox.take(e.Session, e.Seq)}
 	cost, permit := max(len(entry.Payload), minBacklogCost), v.overwritePermit(e)
 	inbox.backlog.add(cost)
-	v.onJournal(func(j *recovery.Journal) error { return storeInJournal(permit, j, entry, whole, extent) }, func(err error) {
+	g := v.geometry
+	store := func(j *recovery.Journal) error {
+		if whole {
+			versions, err := j.Contradicted(extent, entry.Payload)
+			if err = cmp.Or(err, v.saveContradicted(&g, versions)); err != nil {
+				return j.Fail(err)
+			}
+		}
+		return storeInJournal(permit, j, entry, whole, extent)
+	}
+	v.onJournal(store, func(err error) {
 		if inbox.backlog.add(-cost); err != nil {
 			v.node.Soon(func() { v.journalFailed(err) })
 		}

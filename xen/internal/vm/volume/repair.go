@@ -114,7 +114,7 @@ func (s *scrubber) repairFrom(host model.NodeID) (err error) {
 		if len(reply.Data) > 0 {
 			err = errors.Join(err, s.useToRepair(func(c *disk.Copy) (err error) {
 				for _, block := range blocks {
-					err = errors.Join(err, c.Repair(block.Number, reply.Data[block.Number]))
+					err = errors.Join(err, s.repairBlock(c, block, reply.Data[block.Number]))
 				}
 				return err
 			}))
@@ -124,6 +124,16 @@ func (s *scrubber) repairFrom(host model.NodeID) (err error) {
 		}
 	}
 	return err
+}
+
+func (s *scrubber) repairBlock(c *disk.Copy, block disk.BadBlock, data []byte) error {
+	if !block.Matches(data) {
+		return nil
+	}
+	if err := s.v.saveBeforeOverwrite(&s.geometry, c, block.Number*sums.Block, len(data), data); err != nil {
+		return err
+	}
+	return c.Repair(block.Number, data)
 }
 
 // askEngine has the extents of some blocks compared, or shipped again.

@@ -54,6 +54,7 @@ type scrubber struct {
 	scrubFacts
 	baseline *disk.Baseline // of the closed copy, or nil; it never changes
 	repairs  repairState
+	geometry geometry // at the beginning of the pass
 
 	surveyed  bool
 	filling   bool      // some extents lack checksums
@@ -155,6 +156,7 @@ func (v *Volume) pollScrub() {
 		s.scrubFacts, s.requests, s.fillFrom = facts, backoff{}, 0
 		s.repairs.retry()
 	}
+	s.geometry = v.geometry
 	suspects := state.suspects
 	state.busy, state.suspects = true, nil
 	go func() {

@@ -78,6 +78,8 @@ type Store struct {
 	backlog   backlog
 	baselines map[string]loadedBaseline // by path, until a volume takes its own
 
+	versionSpace versionSpace
+
 	written         []*nbd.Request           // the writes that the present step has completed
 	sources         []*offlineGuard          // those that have opened their copy as the source of a resync
 	orphansReleased <-chan struct{}          // closed when the newest ReleaseOrphan is done

@@ -1,0 +1,61 @@
+package volume
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"holdfast/xen/disk"
+	"holdfast/xen/internal/core/events"
+)
+
+// A repair or a resync saves each readable block that contradicts its checksum before it overwrites it, because the checksum may be what
+// is outdated (R11). Nearly always the block has merely gone bad, so the files raise no to-do.
+
+const (
+	// corruptSuffix ends the name of such a file.
+	corruptSuffix = ".corrupt"
+	// corruptEventInterval is the least time between two events about them.
+	corruptEventInterval = time.Minute
+)
+
+// errUnsaved is wrapped when blocks were not overwritten because they could not be saved.
+var errUnsaved = errors.New("save the blocks that would be overwritten")
+
+// saveContradicted takes the result of disk.Copy.Contradicted. After an error, the blocks must not be overwritten. It is not for the loop.
+func (v *Volume) saveContradicted(g *geometry, versions []disk.Version) error {
+	if len(versions) == 0 {
+		return nil
+	}
+	where, path, err := v.saveWithoutToDo(g, versions, corruptSuffix)
+	if err != nil {
+		return fmt.Errorf("%w: %w", errUnsaved, err)
+	}
+	v.node.Soon(func() {
+		if time.Since(v.kept.saidCorruptAt) >= corruptEventInterval {
+			v.kept.saidCorruptAt = time.Now()
+			v.env.Say(events.BadBlocksSaved, where, path)
+		}
+	})
+	return nil
+}
+
+// saveBeforeOverwrite is saveContradicted for the arguments of disk.Copy.Contradicted.
+func (v *Volume) saveBeforeOverwrite(g *geometry, c *disk.Copy, at int64, size int, replacement []byte) error {
+	versions, err := c.Contradicted(at, size, replacement)
+	if err != nil {
+		return err
+	}
+	return v.saveContradicted(g, versions)
+}
+
+// unlessUnsaved is for a copy that is in sync. Blocks that cannot be saved stay on its list of bad ones, from which the scrubber repairs
+// them later. An error would cost the VM the whole copy.
+func unlessUnsaved(repair func(*disk.Copy) error) func(*disk.Copy) error {
+	return func(c *disk.Copy) error {
+		if err := repair(c); !errors.Is(err, errUnsaved) {
+			return err
+		}
+		return nil
+	}
+}
