@@ -36,6 +36,7 @@ var maxLength = byField(map[int]string{
 		Grow.disk HaltRequest.vm HaltRequest.stage HistoryRequest.vm Import.vm Import.level ImportDisk.name InviteRequest.role
 		InviteRequest.name InviteUserRequest.user InviteUserRequest.role KeepCopy.vm Migrate.vm MoveCopy.vm NewDisk.name Place.vm
 		Place.level PoolSettings.customized Protect.vm Protect.level ProtectGuest.vm ProtectGuest.level RemoveUserRequest.user
+		RemoveUserRequest.identity
 		Restore.vm Set.policy Set.checkpoint_method
 		ChangeDisc.vm CreateVM.vm CreateVM.level CreateVM.os CreateVM.firmware CreateVM.controller CreateVM.bridges Reboot.vm Claim.vm Claim.disk Unclaim.vm
 		QualificationRun.id CreateProbeRequest.type CreateProbeRequest.bridge InjectRequest.vm

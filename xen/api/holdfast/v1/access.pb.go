@@ -957,6 +957,7 @@ type RemoveUserRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	User          string                 `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
 	All           bool                   `protobuf:"varint,2,opt,name=all,proto3" json:"all,omitempty"`                       // instead of user: remove everybody, and replace the pool's CA. Not for browsers.
+	Identity      string                 `protobuf:"bytes,3,opt,name=identity,proto3" json:"identity,omitempty"`              // from a dry run, to refuse another user who has got the name since
 	DryRun        bool                   `protobuf:"varint,200,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"` // only make the checks for a user, or for a temporary viewer of the responding member
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1006,6 +1007,13 @@ func (x *RemoveUserRequest) GetAll() bool {
 	return false
 }
 
+func (x *RemoveUserRequest) GetIdentity() string {
+	if x != nil {
+		return x.Identity
+	}
+	return ""
+}
+
 func (x *RemoveUserRequest) GetDryRun() bool {
 	if x != nil {
 		return x.DryRun
@@ -1017,6 +1025,7 @@ type RemoveUserResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Members that have not confirmed the removal. Until they are back in touch with the pool, the user may still be a viewer there.
 	Unreached     []string `protobuf:"bytes,1,rep,name=unreached,proto3" json:"unreached,omitempty"`
+	Identity      string   `protobuf:"bytes,2,opt,name=identity,proto3" json:"identity,omitempty"` // of the user that a dry run has checked
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1056,6 +1065,13 @@ func (x *RemoveUserResponse) GetUnreached() []string {
 		return x.Unreached
 	}
 	return nil
+}
+
+func (x *RemoveUserResponse) GetIdentity() string {
+	if x != nil {
+		return x.Identity
+	}
+	return ""
 }
 
 var File_holdfast_v1_access_proto protoreflect.FileDescriptor
@@ -1127,13 +1143,15 @@ const file_holdfast_v1_access_proto_rawDesc = "" +
 	"\fhas_password\x18\b \x01(\bR\vhasPassword\x12\x19\n" +
 	"\bhas_totp\x18\t \x01(\bR\ahasTotp\x122\n" +
 	"\x15new_password_required\x18\n" +
-	" \x01(\bR\x13newPasswordRequired\"S\n" +
+	" \x01(\bR\x13newPasswordRequired\"o\n" +
 	"\x11RemoveUserRequest\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x10\n" +
-	"\x03all\x18\x02 \x01(\bR\x03all\x12\x18\n" +
-	"\adry_run\x18\xc8\x01 \x01(\bR\x06dryRun\"2\n" +
+	"\x03all\x18\x02 \x01(\bR\x03all\x12\x1a\n" +
+	"\bidentity\x18\x03 \x01(\tR\bidentity\x12\x18\n" +
+	"\adry_run\x18\xc8\x01 \x01(\bR\x06dryRun\"N\n" +
 	"\x12RemoveUserResponse\x12\x1c\n" +
-	"\tunreached\x18\x01 \x03(\tR\tunreached2\xbd\x04\n" +
+	"\tunreached\x18\x01 \x03(\tR\tunreached\x12\x1a\n" +
+	"\bidentity\x18\x02 \x01(\tR\bidentity2\xbd\x04\n" +
 	"\x06Access\x128\n" +
 	"\x05LogIn\x12\x19.holdfast.v1.LogInRequest\x1a\x14.holdfast.v1.Session\x12A\n" +
 	"\x06Redeem\x12\x1a.holdfast.v1.RedeemRequest\x1a\x1b.holdfast.v1.RedeemResponse\x12A\n" +

@@ -81,10 +81,12 @@ declare namespace API {
   interface RemoveUserRequest {
     user: string;
     all: boolean;
+    identity: string;
     dryRun: boolean;
   }
   interface RemoveUserResponse {
     unreached: string[];
+    identity: string;
   }
   interface AlertTestRequest {
   }

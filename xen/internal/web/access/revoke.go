@@ -1,11 +1,14 @@
 package access
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
 	"sync"
 	"time"
+
+	"connectrpc.com/connect"
 
 	"holdfast/engine/model"
 	"holdfast/xen/internal/pool/cluster"
@@ -116,17 +119,49 @@ func (m *Manager) LogOut(ctx context.Context, c *Caller) error {
 	return nil
 }
 
-// Remove ends all access of a user or temporary viewer, and returns the members that have not confirmed it.
-func (m *Manager) Remove(ctx context.Context, by Author, name string) (unreached []string, err error) {
+// identityOf returns a text that tells a user from every other who has had the name, and from a temporary viewer.
+func (d *users) identityOf(name string) string {
+	if u := d.named(name); u != nil {
+		return string(newGrant("account", accountKey(u.ID)))
+	}
+	return "temporary"
+}
+
+// refuseNamesake refuses a name that no longer has the identity which a dry run has found. That is empty if there was none.
+func (d *users) refuseNamesake(name, identity string) error {
+	if identity == "" || identity == d.identityOf(name) {
+		return nil
+	}
+	return fail(connect.CodeFailedPrecondition, "The user %s is no longer the one that this removal was checked for. Check the users, and try again.", name)
+}
+
+// CheckRemoval is the dry run of Remove, and returns the identity to give it.
+func (m *Manager) CheckRemoval(ctx context.Context, by Author, name string) (identity string, err error) {
 	s, err := m.Refresh()
 	if err != nil {
+		return "", err
+	}
+	identity, by.DryRun = s.users.identityOf(name), true
+	if _, err := m.Remove(ctx, by, name, identity); !errors.Is(err, ErrDryRun) {
+		return "", err
+	}
+	return identity, nil
+}
+
+// Remove ends all access of a user or temporary viewer, and returns the members that have not confirmed it. identity may be empty.
+func (m *Manager) Remove(ctx context.Context, by Author, name, identity string) (unreached []string, err error) {
+	s, err := m.Refresh()
+	if err != nil {
+		return nil, err
+	}
+	if err := s.users.refuseNamesake(name, identity); err != nil {
 		return nil, err
 	}
 	r, known := revocation{Temporary: name}, s.users.named(name) != nil
 	switch {
 	case known:
 		err := m.changeUsers(context.WithoutCancel(ctx), func(d *users) error {
-			if err := m.checkLockOut(by, name, wholeUser); err != nil {
+			if err := cmp.Or(d.refuseNamesake(name, identity), m.checkLockOut(by, name, wholeUser)); err != nil {
 				return err
 			}
 			d.remove(name)

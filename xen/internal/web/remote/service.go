@@ -335,8 +335,10 @@ func (s service) RemoveUser(ctx context.Context, r *connect.Request[v1.RemoveUse
 		err = connect.NewError(connect.CodeInvalidArgument, errors.New("the removal of all users has no dry run"))
 	case r.Msg.All:
 		response.Unreached, err = s.cfg.Access.RemoveAll(ctx, by.Name)
+	case by.DryRun:
+		response.Identity, err = s.cfg.Access.CheckRemoval(ctx, by, r.Msg.User)
 	default:
-		response.Unreached, err = s.cfg.Access.Remove(ctx, by, r.Msg.User)
+		response.Unreached, err = s.cfg.Access.Remove(ctx, by, r.Msg.User, r.Msg.Identity)
 	}
 	return answer(response, err)
 }

@@ -48,6 +48,29 @@ func (c caller) removePassword(user string) reply {
 	return c.checkAndRun(rpc.PasswordsRemoveProcedure, fmt.Sprintf(`"user": %q, "currentPassword": %q`, user, firstPassword))
 }
 
+func TestRemovalRefusesANamesake(t *testing.T) {
+	inPool(t, func(t *testing.T, p *pool) {
+		admin := p.bearer("script", "admin")
+		preview := func() string {
+			var checked v1.RemoveUserResponse
+			r := admin.post(rpc.AccessRemoveUserProcedure, `{"user": "anna", "dryRun": true}`)
+			require.NoError(t, protojson.Unmarshal([]byte(r.body), &checked))
+			return fmt.Sprintf(`{"user": "anna", "identity": %q}`, checked.Identity)
+		}
+		p.addUser("anna", "viewer")
+		confirmation := preview()
+		p.remove("anna")
+		p.addUser("anna", "viewer")
+		require.Contains(t, admin.post(rpc.AccessRemoveUserProcedure, confirmation).body, "anna is no longer the one")
+		require.True(t, p.admits("anna", firstPassword))
+
+		confirmation = preview()
+		p.setPassword(&v1.SetPasswordRequest{User: "anna", Password: secondPassword})
+		require.Equal(t, ok, admin.post(rpc.AccessRemoveUserProcedure, confirmation).StatusCode, "she is still the same user")
+		require.False(t, p.admits("anna", secondPassword))
+	})
+}
+
 func TestDryRunsAgreeWithTheirChanges(t *testing.T) {
 	inPool(t, func(t *testing.T, p *pool) {
 		p.addUser("it", "admin")

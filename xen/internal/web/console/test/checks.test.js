@@ -37,6 +37,12 @@ for (const action of actions) {
   });
 }
 
+test("the removal of a user names the identity that its check has found", async (t) => {
+  const calls = member(t, { unreached: [], identity: "first" });
+  await (await removeUser("anna").check()).run();
+  assert.equal(calls[1].identity, "first");
+});
+
 test("who is about to remove their own user is warned", async (t) => {
   member(t, {});
   access.session = { user: "it" };

@@ -40,15 +40,15 @@ export function call(route, request, timeoutMs) {
 }
 
 /**
- * Makes the dry run of a call, and returns the function that makes the same call for real.
+ * Makes the dry run of a call, and returns the function that makes the same call for real, on what the dry run has identified.
  * @template {keyof API.Calls} Route
  * @param {Route} route
  * @param {"dryRun" extends keyof API.Calls[Route][0] ? Draft<API.Calls[Route][0]> : never} request
  * @returns {Promise<() => Promise<API.Calls[Route][1]>>}
  */
 export async function checked(route, request) {
-  await post(route, { ...request, dryRun: true });
-  return () => post(route, request);
+  const { identity } = await post(route, { ...request, dryRun: true });
+  return () => post(route, { ...request, identity });
 }
 
 /**
