@@ -46,7 +46,7 @@ type instance struct {
 	silentSince model.Time // since when the guest has not responded; Never: it does
 
 	offBy   model.Time // when a guest that was asked to power itself off is ended, which may be Never; 0: it was not asked
-	leaving bool       // it is asked to for a planned move, and the VM is booted again
+	leaving bool       // it is asked to for a planned move, or a start has followed its stop, and the VM is booted again
 	reboots bool       // its guest rebooted itself, and the log has not agreed yet that it boots
 	wentOff bool       // its guest powered itself off, and the log has not agreed yet
 	saidOff bool       // it was said that the VM is off
@@ -118,13 +118,14 @@ var (
 	retired = Obstacle{model.CodeOutOfService, "the VM is out of service because of its failures, and stays where it is; clear its faults, and try again to move it"}
 )
 
-// shutDown asks the guest of a VM that is off, or is leaving, to end, and reports whether its time is over: it is to be ended. A VM that
-// was switched on again before is ended as well, and started anew.
+// shutDown asks the guest of a VM that is off, or is leaving, to end, and reports whether its time is over: it is to be ended. If the VM
+// is switched on again before, the guest completes its shutdown and boots anew, as after a move that has failed.
 func (i *instance) shutDown() bool {
+	asked := i.offBy != 0 || i.stoppedEarlier
 	switch {
-	case !i.cfg.Off && !i.leaving:
-		return i.offBy != 0 || i.stoppedEarlier
-	case i.offBy == 0 || i.cfg.Off && i.leaving:
+	case !i.cfg.Off && !i.leaving && !asked:
+		return false
+	case i.offBy == 0 || i.cfg.Off == i.leaving: // it has not been asked, or for the opposite purpose
 		i.offBy = model.Never
 		if limit := i.Timing.ShutdownAfter; limit > 0 {
 			i.offBy = i.now().Add(limit)
@@ -159,9 +160,9 @@ func (i *instance) died(how model.Flags) {
 	own := i.isPrimary() && (i.state == running || i.gen == i.cfg.Gen)
 	switch off, reboots := how.Has(model.FlagOff), how.Has(model.FlagOn); {
 	case i.cfg.Off:
-	case i.stoppedEarlier && (off || reboots): // it obeys a stop that a start has followed
 	case i.leaving && (off || reboots):
 		i.reboots = own
+	case i.stoppedEarlier && (off || reboots): // it obeys a stop that a start has followed
 	case off:
 		i.wentOff = own
 	case reboots && own:

@@ -33,7 +33,7 @@ func TestGuestThatObeysAnEarlierStop(t *testing.T) {
 	v := homes(1, 2)
 	v.instance.found(v.cfg.Gen)
 	v.instance.inherit(model.FlagOff)
-	require.True(t, v.instance.shutDown(), "it is to be replaced")
+	require.False(t, v.instance.shutDown(), "it may complete its shutdown")
 	v.instance.died(model.FlagOff)
 	require.False(t, v.instance.stopped())
 }

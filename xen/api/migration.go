@@ -11,7 +11,7 @@ func DescribeMigration(m *v1.Migration) string {
 	const step = 10 // percent; each change of the text is a line in somebody's log
 	switch {
 	case m.GetActive() && m.Method == v1.Migration_SHUTDOWN:
-		return "is shutting down, to boot on another host"
+		return "is shutting down, to boot again"
 	case m.GetActive() && m.CopiedPercent != nil:
 		return fmt.Sprintf("is migrating live, with %d %% of its memory copied", m.GetCopiedPercent()/step*step)
 	case m.GetActive():

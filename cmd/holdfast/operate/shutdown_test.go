@@ -99,26 +99,83 @@ func testStopWithASilentHost(t *testing.T) {
 	require.Contains(t, succeeds(t, g.B, "stop", "db", "--when-ready"), "but a does not answer")
 }
 
-// TestStartAfterAStopThatAnEarlierDaemonBegan: a guest that was asked to shut down is not taken for one that runs.
-func TestStartAfterAStopThatAnEarlierDaemonBegan(t *testing.T) {
-	daemontest.Virtual(t, func(t *testing.T) {
-		g := newDiskGuest(t, daemontest.Start(t), "ha")
-		g.A.Host.Fail(guests.Ending, math.MaxInt)
-		asked := g.A.Host.Guest("db")
-		go run(t.Context(), io.Discard, g.W.Socket, "stop", "db")
-		g.B.Await(func(s *v1.StatusResponse) bool { return find(s, "db").Ending })
-		g.A.Stop()
+// stopSlowGuest has the guest of db begin a shutdown that does not end.
+func (g *diskGuest) stopSlowGuest(flags ...string) {
+	g.A.Host.Fail(guests.Ending, math.MaxInt)
+	succeeds(g.t, g.W, append([]string{"stop", "db", "--no-wait"}, flags...)...)
+	time.Sleep(3 * time.Second)
+}
 
-		started := make(chan int, 1)
-		go func() {
-			_, code := run(t.Context(), io.Discard, g.B.Socket, "start", "db")
-			started <- code
-		}()
-		g.B.Await(func(s *v1.StatusResponse) bool { return find(s, "db").State != v1.VM_OFF })
+// TestStartAfterAStopThatAnEarlierDaemonBegan: a guest that was asked to shut down is not taken for one that runs, and keeps its power.
+func TestStartAfterAStopThatAnEarlierDaemonBegan(t *testing.T) {
+	for _, level := range []string{"none", "ha", "ft"} {
+		daemontest.RunVirtual(t, level, func(t *testing.T) {
+			g := newDiskGuest(t, daemontest.Start(t), level)
+			asked := g.A.Host.Guest("db")
+			g.stopSlowGuest()
+			g.A.Stop()
+			g.B.Stop() // it forgets that the guest was shutting down
+			g.B.Start()
+			g.B.Await(func(s *v1.StatusResponse) bool { return len(s.Vms) == 1 })
+
+			started := make(chan int, 1)
+			go func() {
+				_, code := run(t.Context(), io.Discard, g.B.Socket, "start", "db", "--when-ready")
+				started <- code
+			}()
+			g.B.Await(func(s *v1.StatusResponse) bool { return find(s, "db").State != v1.VM_OFF })
+			g.A.Start()
+			time.Sleep(time.Minute)
+			require.True(t, asked == g.A.Host.Guest("db"), "the guest has lost its power")
+			require.Empty(t, started, "the VM has not booted yet")
+
+			g.A.Host.Fail(guests.Ending, 0)
+			require.Zero(t, <-started)
+			require.NotSame(t, asked, g.A.Host.Guest("db"))
+			require.NotContains(t, succeeds(t, g.A, "events"), "was powered off")
+		})
+	}
+}
+
+// TestStartWaitsForASilentHostWithAGuest: a start on the other host would end that guest too.
+func TestStartWaitsForASilentHostWithAGuest(t *testing.T) {
+	silence := func(t *testing.T) *diskGuest {
+		g := newDiskGuest(t, daemontest.Start(t), "ha")
+		g.stopSlowGuest()
+		g.A.Stop()
+		require.Contains(t, isRefused(t, g.B, "start", "db"), "holdfast stop db --timeout 0")
+		time.Sleep(2 * time.Minute)
+		require.Contains(t, isRefused(t, g.W, "start", "db", "--dry-run"), "db was still shutting down")
+		return g
+	}
+	daemontest.RunVirtual(t, "it returns", func(t *testing.T) {
+		g := silence(t)
+		g.A.Host.Fail(guests.Ending, 3)
 		g.A.Start()
-		require.Zero(t, <-started)
-		require.NotSame(t, asked, g.A.Host.Guest("db"))
-		awaitEvent(t, g.A, "was powered off, as in a power cut")
+		succeeds(t, g.B, "start", "db", "--when-ready")
+		require.NotContains(t, succeeds(t, g.A, "events"), "was powered off")
+	})
+	daemontest.RunVirtual(t, "the operator gives the guest up", func(t *testing.T) {
+		g := silence(t)
+		succeeds(t, g.B, "stop", "db", "--timeout", "0")
+		require.Contains(t, succeeds(t, g.B, "start", "db"), "db runs on b")
+	})
+	daemontest.RunVirtual(t, "the guest had ended", func(t *testing.T) {
+		g := newDiskGuest(t, daemontest.Start(t), "ha")
+		succeeds(t, g.B, "stop", "db")
+		g.A.PowerOff()
+		require.Contains(t, succeeds(t, g.B, "start", "db"), "db runs on b")
+	})
+}
+
+func TestStartKeepsTheTimeoutOfAStop(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		g := newDiskGuest(t, daemontest.Start(t), "none")
+		g.stopSlowGuest("--timeout", "30s")
+		g.A.Stop()
+		succeeds(t, g.B, "start", "db", "--no-wait")
+		g.A.Start()
+		awaitEvent(t, g.A, "had not shut down after 30")
 	})
 }
 

@@ -43,6 +43,8 @@ func runs(v *v1.VM) bool {
 
 func started(_ *v1.StatusResponse, v *v1.VM) *v1.Operation {
 	switch {
+	case v.Migration.GetActive() && v.Migration.Method == v1.Migration_SHUTDOWN:
+		return waiting(codeStopping, v.Name+" is still shutting down")
 	case runs(v):
 		return succeeded(fmt.Sprintf("%s runs on %s.", v.Name, v.RunsOn))
 	case v.State == v1.VM_OFF:

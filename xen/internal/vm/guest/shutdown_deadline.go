@@ -154,7 +154,8 @@ func applyingSince(previous time.Time, holds bool) time.Time {
 // shutdownTimeout returns the time that the operator allows the guest, or NoShutdownLimit.
 func (v *VM) shutdownTimeout() time.Duration {
 	var stop ShutdownTime
-	if v.env.Config().Off && v.env.Node.Read(ShutdownTimeKey(v.ID()), &stop) && stop.Seconds != nil {
+	wasStopped := v.env.Config().Off || v.instance.stoppedIn.Load() != 0 // a start may have followed
+	if wasStopped && v.env.Node.Read(ShutdownTimeKey(v.ID()), &stop) && stop.Seconds != nil {
 		if ofStop := time.Duration(*stop.Seconds) * time.Second; ofStop != NoShutdownLimit {
 			return ofStop
 		}
