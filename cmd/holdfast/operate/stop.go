@@ -18,9 +18,9 @@ func stopCommand(t Terminal) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "stop VM", Short: "Shut a VM down and keep it off",
 		Long: `Asks the guest to shut down, and waits until it is off. The VM stays off, also across reboots, until "holdfast start".
-Its copies are kept. The guest may take as long as it needs. Only with --timeout, or its setting shutdown-timeout, is it
-powered off, as in a power cut, and the output then says so. While the guest shuts down, another stop with --timeout
-replaces the time that is left.
+Its copies are kept. The guest may take as long as it needs. It is powered off, as in a power cut, after --timeout or
+its setting shutdown-timeout, when its host is about to go off, or if it cannot go on, as when the disk of an ft guest
+fails. The output then says so. While the guest shuts down, another stop with --timeout replaces the time that is left.
 
 After three minutes without such a limit, or 21 for Windows, the command exits with 3 unless it has --within. The pool
 keeps waiting.`,

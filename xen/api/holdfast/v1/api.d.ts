@@ -533,6 +533,7 @@ declare namespace API {
     unmanagedOn: string[];
     changedOn: string[];
     forcedOff: boolean;
+    shutdownFailed: boolean;
     divergedOn: string[];
     cost?: Cost;
     latencyTargetMs: number;

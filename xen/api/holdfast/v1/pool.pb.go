@@ -1669,8 +1669,9 @@ type VM struct {
 	// Hosts that have a domain of this name which Holdfast did not start, for example with xl create.
 	UnmanagedOn []string `protobuf:"bytes,16,rep,name=unmanaged_on,json=unmanagedOn,proto3" json:"unmanaged_on,omitempty"`
 	// Hosts whose copy of its disks was changed from dom0 while it was off. Such a copy is not used before KeepCopy.
-	ChangedOn []string `protobuf:"bytes,17,rep,name=changed_on,json=changedOn,proto3" json:"changed_on,omitempty"`
-	ForcedOff bool     `protobuf:"varint,18,opt,name=forced_off,json=forcedOff,proto3" json:"forced_off,omitempty"` // it is off, and its guest was destroyed because it did not shut down in time
+	ChangedOn      []string `protobuf:"bytes,17,rep,name=changed_on,json=changedOn,proto3" json:"changed_on,omitempty"`
+	ForcedOff      bool     `protobuf:"varint,18,opt,name=forced_off,json=forcedOff,proto3" json:"forced_off,omitempty"`                // it is off, and its guest was destroyed before it had shut down
+	ShutdownFailed bool     `protobuf:"varint,26,opt,name=shutdown_failed,json=shutdownFailed,proto3" json:"shutdown_failed,omitempty"` // with forced_off: not for a deadline, but because it could not go on, as after a failure of its disk
 	// Hosts that keep a copy with writes of the other side of a split brain, until DiscardCopy or ForceStart.
 	DivergedOn       []string     `protobuf:"bytes,19,rep,name=diverged_on,json=divergedOn,proto3" json:"diverged_on,omitempty"`
 	Cost             *Cost        `protobuf:"bytes,20,opt,name=cost,proto3" json:"cost,omitempty"`                                                 // only while it is redundant at level ft, and its host reports it
@@ -1868,6 +1869,13 @@ func (x *VM) GetChangedOn() []string {
 func (x *VM) GetForcedOff() bool {
 	if x != nil {
 		return x.ForcedOff
+	}
+	return false
+}
+
+func (x *VM) GetShutdownFailed() bool {
+	if x != nil {
+		return x.ShutdownFailed
 	}
 	return false
 }
@@ -8909,7 +8917,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\vValuesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x17\n" +
-	"\x15_failure_detection_ms\"\xc7\x0e\n" +
+	"\x15_failure_detection_ms\"\xf0\x0e\n" +
 	"\x02VM\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\tR\x05level\x12\x17\n" +
@@ -8935,7 +8943,8 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\n" +
 	"changed_on\x18\x11 \x03(\tR\tchangedOn\x12\x1d\n" +
 	"\n" +
-	"forced_off\x18\x12 \x01(\bR\tforcedOff\x12\x1f\n" +
+	"forced_off\x18\x12 \x01(\bR\tforcedOff\x12'\n" +
+	"\x0fshutdown_failed\x18\x1a \x01(\bR\x0eshutdownFailed\x12\x1f\n" +
 	"\vdiverged_on\x18\x13 \x03(\tR\n" +
 	"divergedOn\x12%\n" +
 	"\x04cost\x18\x14 \x01(\v2\x11.holdfast.v1.CostR\x04cost\x12*\n" +

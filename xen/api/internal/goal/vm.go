@@ -75,6 +75,9 @@ func stopped(untilBoot bool) vmGoal {
 			return superseded(v.Name + " was switched off, but has since been started.")
 		case v.Ending:
 			return waiting(codeStopping, v.Name+" is shutting down")
+		case v.ShutdownFailed:
+			const text = "%s could not complete its shutdown and was powered off. It stays off until %s. For the cause, run: holdfast events"
+			return succeeded(fmt.Sprintf(text, v.Name, until))
 		case v.ForcedOff:
 			return succeeded(fmt.Sprintf("%s did not shut down in time and was powered off. It stays off until %s.", v.Name, until))
 		case isSilent(s, v.RunsOn):

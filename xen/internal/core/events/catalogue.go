@@ -160,7 +160,7 @@ var (
 	NotFrozen          = define("not-frozen", Warning, "The file systems of {vm} could not be frozen for a snapshot, backup or clone, which is therefore as after a power failure: {reason}.")
 	RestartInterrupted = define("restart-interrupted", Warning, "The restart of {vm} was interrupted. {outcome}")
 	ForcedOff          = define("forced-off", Warning, "{vm} had not shut down after {duration} and was powered off, as in a power cut. Check its file systems.")
-	ForcedOffLate      = variant("forced-off", Warning, "{vm} had yet to finish an earlier shutdown and was powered off, as in a power cut. Check its file systems.")
+	ShutdownFailed     = variant("forced-off", Warning, "{vm} could not complete its shutdown and was powered off, as in a power cut. Check its file systems.")
 	StartWaits         = define("start-waits", Normal, "{vm} waits for {others}, as the start order demands.")
 	StartTimeout       = define("start-timeout", Warning, "{vm} no longer waits for {other}, which has not booted within {duration}. Check {other}, and whether {vm} works without it.")
 	Unbootable         = define("unbootable", Warning, "{member} could not boot {vm} if {other} failed: {reason}.").reportedAs(ProblemUnbootable)

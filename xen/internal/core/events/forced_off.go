@@ -11,3 +11,14 @@ func ForcedOffNote(vms []string) string {
 	}
 	return " " + Some(vms) + " did not shut down in time and were powered off."
 }
+
+// ShutdownFailedNote is ForcedOffNote for guests that have lost their power before any deadline, because they could not go on.
+func ShutdownFailedNote(vms []string) string {
+	switch len(vms) {
+	case 0:
+		return ""
+	case 1:
+		return " " + vms[0] + " could not complete its shutdown and was powered off."
+	}
+	return " " + Some(vms) + " could not complete their shutdowns and were powered off."
+}

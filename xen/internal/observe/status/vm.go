@@ -156,6 +156,7 @@ func (w *view) describeOff(v *v1.VM, c *pool.Config) {
 		v.Note += "; "
 	}
 	v.Note, v.ForcedOff = v.Note+"switched off: "+api.Command("start", v.Name), primary.Forced
+	v.ShutdownFailed = primary.ShutdownFailed
 	if c.Primary == w.self && w.node.Runs(c.VM) || !w.cfg.Inventory.Unsettled(c).Empty() {
 		v.Ending, v.Note = true, "is shutting down"
 	}

@@ -154,7 +154,9 @@ func (m *powerCommands) confirmRestart(p *plan, mayWait bool) error {
 	case mayWait && hasChanges && p.order.Data == "":
 		return errors.New("its hosts are not ready for the changes")
 	}
-	if primary, _ := m.cfg.Inventory.Home(&c, c.Primary); primary.Forced {
+	if primary, _ := m.cfg.Inventory.Home(&c, c.Primary); primary.ShutdownFailed {
+		p.warning += events.ShutdownFailedNote([]string{p.vm})
+	} else if primary.Forced {
 		p.warning += events.ForcedOffNote([]string{p.vm})
 	}
 	p.order.Expect = cmp.Or(p.order.Expect, c.Gen)

@@ -13,6 +13,7 @@ import (
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/core/todo"
 	"holdfast/xen/internal/pool/cluster"
+	"holdfast/xen/internal/vm/guest"
 )
 
 // Many commands wait for guests to shut down. This file has what they all say about one that takes too long, or has lost its power.
@@ -48,11 +49,11 @@ type shutdownWait struct {
 	hosts   model.NodeSet // for all guests of these hosts
 	rollout bool          // for those of the member whose turn it is
 
-	forcedOff map[string]bool // the VMs whose guests have been powered off since, as far as their hosts have said
+	forcedOff map[string]guest.PowerCut // the VMs whose guests have been powered off since, as far as their hosts have said
 }
 
 func (m *core) shutdownWaitOf(r *v1.DoRequest, p *plan) shutdownWait {
-	w := shutdownWait{since: time.Now(), rollout: beginsRollout(r), forcedOff: map[string]bool{}}
+	w := shutdownWait{since: time.Now(), rollout: beginsRollout(r), forcedOff: map[string]guest.PowerCut{}}
 	switch {
 	case awaitsVMShutdown(r):
 		w.vm = p.vm
@@ -99,7 +100,15 @@ func (m *core) withShutdowns(progress *v1.Operation, w *shutdownWait, status *v1
 
 // describeForcedOff returns a sentence, after a space, if guests have lost their power.
 func (w *shutdownWait) describeForcedOff() string {
-	return events.ForcedOffNote(slices.Sorted(maps.Keys(w.forcedOff)))
+	var late, failed []string
+	for _, vm := range slices.Sorted(maps.Keys(w.forcedOff)) {
+		if w.forcedOff[vm].ShutdownFailed {
+			failed = append(failed, vm)
+		} else {
+			late = append(late, vm)
+		}
+	}
+	return events.ForcedOffNote(late) + events.ShutdownFailedNote(failed)
 }
 
 // noteForcedOff asks some hosts which of the guests that an operation waits for they have powered off. It must not be called in the loop.
@@ -110,14 +119,14 @@ func (m *core) noteForcedOff(ctx context.Context, w *shutdownWait, hosts model.N
 	var calls sync.WaitGroup
 	for host := range (hosts & heard).All() {
 		calls.Go(func() {
-			forcedOff, err := cluster.Ask[struct{}, map[string]time.Duration](ctx, m.cfg.Cluster, host, methodForcedOff, &struct{}{}, 0)
+			forcedOff, err := cluster.Ask[struct{}, map[string]guest.PowerCut](ctx, m.cfg.Cluster, host, methodForcedOff, &struct{}{}, 0)
 			if err != nil {
 				return // that host's event still says so
 			}
 			_ = m.node.Do(func() { // or the daemon ends
-				for vm, ago := range *forcedOff {
-					if ago < time.Since(w.since) && (w.vm == "" || w.vm == vm) {
-						w.forcedOff[vm] = true
+				for vm, cut := range *forcedOff {
+					if cut.Ago < time.Since(w.since) && (w.vm == "" || w.vm == vm) {
+						w.forcedOff[vm] = cut
 					}
 				}
 			})
@@ -127,9 +136,9 @@ func (m *core) noteForcedOff(ctx context.Context, w *shutdownWait, hosts model.N
 }
 
 // answerForcedOff is the other side of noteForcedOff. It tells ages, because the members' clocks may differ.
-func (m *core) answerForcedOff(context.Context, model.NodeID, *struct{}) (*map[string]time.Duration, error) {
-	ago, err := inLoop(m.node, m.cfg.Guests.ForcedOff)
-	return &ago, err
+func (m *core) answerForcedOff(context.Context, model.NodeID, *struct{}) (*map[string]guest.PowerCut, error) {
+	cuts, err := inLoop(m.node, m.cfg.Guests.ForcedOff)
+	return &cuts, err
 }
 
 // concludeAfterShutdown is conclude for an operation that may have shut its VM down.

@@ -231,9 +231,11 @@ type HomeRequest struct {
 // HomeState answers a HomeRequest.
 type HomeState struct {
 	Gen model.Gen `json:"generation"` // the VM's, as far as the host knows
-	// Guest means that the VM's guest exists there, and Forced that it was destroyed because it did not shut down in time.
-	Guest  bool `json:"guest,omitempty"`
-	Forced bool `json:"forced,omitempty"`
+	// Guest means that the VM's guest exists there, and Forced that it was destroyed during its shutdown: for a deadline, or
+	// with ShutdownFailed because it could not go on.
+	Guest          bool `json:"guest,omitempty"`
+	Forced         bool `json:"forced,omitempty"`
+	ShutdownFailed bool `json:"shutdownFailed,omitempty"`
 	// Running means that the guest has been booted or resumed there. BootFailure is why the host has given up booting it.
 	Running     bool   `json:"running,omitempty"`
 	BootFailure string `json:"bootFailure,omitempty"`

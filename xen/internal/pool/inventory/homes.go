@@ -166,6 +166,7 @@ func (inv *Inventory) answerHome(q *cluster.HomeRequest) *cluster.HomeState {
 		}
 		s := v.State()
 		state.Guest, state.Forced, state.BootFailure = s.HasGuest(), s.ForcedOff, v.BootFailure()
+		state.ShutdownFailed = s.ShutdownFailed
 		state.Settled = state.Settled && !state.Guest
 	}) != nil {
 		return nil

@@ -130,11 +130,12 @@ func (v *VM) noteForcedOff() {
 	if v.instance == nil || !v.instance.shuttingDown && !v.ShuttingDown() {
 		return
 	}
-	v.forcedOff, v.forcedOffAt = true, time.Now()
-	began := v.instance.timer.began
-	if began.IsZero() { // an earlier daemon has asked it
-		v.env.Say(events.ForcedOffLate)
+	timer := &v.instance.timer
+	timedOut := !timer.deadline.IsZero() && time.Until(timer.deadline) < time.Second // the engine has a clock of its own
+	v.forcedOff, v.forcedOffAt, v.shutdownFailed = true, time.Now(), !timedOut
+	if v.shutdownFailed {
+		v.env.Say(events.ShutdownFailed)
 		return
 	}
-	v.env.Say(events.ForcedOff, time.Since(began).Round(time.Second))
+	v.env.Say(events.ForcedOff, time.Since(timer.began).Round(time.Second))
 }

@@ -163,13 +163,19 @@ func (v *VM) shutdownTimeout() time.Duration {
 	return cmp.Or(v.cfg.ShutdownTimeout(v.ID()), NoShutdownLimit)
 }
 
-// ForcedOff returns how long ago this daemon last powered off the guest of each VM that had not shut down, by the VM's name.
-func (h *Host) ForcedOff() map[string]time.Duration {
-	ago := map[string]time.Duration{}
+// PowerCut says how long ago a guest was powered off during its shutdown. See State for ShutdownFailed.
+type PowerCut struct {
+	Ago            time.Duration `json:"ago"`
+	ShutdownFailed bool          `json:"shutdownFailed,omitempty"`
+}
+
+// ForcedOff returns when this daemon last powered off the guest of each VM that had not shut down, by the VM's name.
+func (h *Host) ForcedOff() map[string]PowerCut {
+	cuts := map[string]PowerCut{}
 	for _, v := range h.All() {
 		if !v.forcedOffAt.IsZero() {
-			ago[v.env.Name] = time.Since(v.forcedOffAt)
+			cuts[v.env.Name] = PowerCut{Ago: time.Since(v.forcedOffAt), ShutdownFailed: v.shutdownFailed}
 		}
 	}
-	return ago
+	return cuts
 }

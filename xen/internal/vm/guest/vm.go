@@ -44,6 +44,7 @@ type VM struct {
 	bootError          string        // why the last boot has failed
 	forcedOff          bool          // it is off, and its guest was destroyed because it did not shut down
 	forcedOffAt        time.Time     // when that last happened, also for a move
+	shutdownFailed     bool          // it was not for a deadline then
 	cut                bool          // see CutReplication
 	unstoredClock      *storedClock  // on its way into the pool's log; nil: none is
 }
@@ -57,8 +58,9 @@ type State struct {
 	BootedAt time.Time
 	// Paused says that it has a twin or a precreated domain, Busy that its worker may be creating or destroying a domain.
 	Paused, Busy bool
-	// ForcedOff says that the guest was destroyed because it did not shut down in time.
-	ForcedOff bool
+	// ForcedOff says that the guest was destroyed during its shutdown. With ShutdownFailed, that was not for a deadline, but
+	// because it could not go on, as after a failure of its disk.
+	ForcedOff, ShutdownFailed bool
 	// TwinFailure is why this host cannot have the VM's twin, or empty.
 	TwinFailure string
 	// AddedLatency is how long the guest's output waited in the last minute.
@@ -99,6 +101,7 @@ func (v *VM) BootFailure() string {
 // State returns the VM's present state.
 func (v *VM) State() State {
 	s := State{Running: v.instance != nil, Paused: v.paused(), Busy: !v.worker.Idle(), ForcedOff: v.forcedOff, TwinFailure: v.twinBlocked()}
+	s.ShutdownFailed = v.forcedOff && v.shutdownFailed
 	if v.instance != nil {
 		s.Status = v.instance.source.Status()
 	}
