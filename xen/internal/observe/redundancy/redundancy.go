@@ -45,8 +45,9 @@ type Evidence struct {
 	Faults []health.Fault
 
 	VMs []VM
-	// Dropped are the names of the VMs that an override has removed from the pool, until an operator has decided about them.
-	Dropped []string
+	// Dropped are the names of the VMs that an override or an undetected restore has removed from the pool, until an operator has
+	// decided about them. DroppedBy names each of these causes once.
+	Dropped, DroppedBy []string
 }
 
 // VM is the evidence about one VM.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
@@ -81,7 +82,8 @@ func (j *judge) dropped() string {
 	if len(j.Dropped) == 0 {
 		return ""
 	}
-	return subject(j.Dropped, "was dropped by an override, and is", "were dropped by an override, and are") + " not running."
+	cause := strings.Join(j.DroppedBy, " or ")
+	return subject(j.Dropped, "was dropped by "+cause+", and is", "were dropped by "+cause+", and are") + " not running."
 }
 
 // oneCopy names VMs that depend on one host.

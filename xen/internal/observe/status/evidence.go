@@ -19,8 +19,9 @@ func (w *view) evidence() *redundancy.Evidence {
 	coverage[w.self] = w.cfg.Health.Coverage()
 	e := &redundancy.Evidence{
 		Self: w.self, Decides: n.Decides(), Exclusion: w.cfg.Cluster.Exclusion(), Members: w.members, Voters: n.Voters(),
-		Heard: model.Nodes(w.self), Answered: model.Nodes(w.self), Faults: w.Faults(), Dropped: w.droppedVMs(),
+		Heard: model.Nodes(w.self), Answered: model.Nodes(w.self), Faults: w.Faults(),
 	}
+	e.Dropped, e.DroppedBy = w.droppedVMs()
 	for id := range (w.members.All() | e.Voters).With(w.self).All() {
 		e.Names[id], w.broken[id] = n.MemberName(id), w.cfg.Inventory.Broken(id)
 	}

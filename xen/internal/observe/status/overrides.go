@@ -1,6 +1,8 @@
 package status
 
 import (
+	"slices"
+
 	"holdfast/xen/internal/core/todo"
 	"holdfast/xen/internal/pool/overrides"
 )
@@ -25,13 +27,13 @@ func (r *Reporter) overridesToDo() []todo.Item {
 	return items
 }
 
-// droppedVMs returns the names of the VMs that an override has dropped, and about which no operator has decided.
-func (r *Reporter) droppedVMs() []string {
-	var names []string
+// droppedVMs returns the names of the VMs that the pool has lost and about which no operator has decided, and the distinct causes.
+func (r *Reporter) droppedVMs() (names, causes []string) {
 	for _, change := range r.cfg.Overrides.Open() {
 		if change.Kind == overrides.Dropped && r.node.FindVM(change.Name) == 0 {
-			names = append(names, change.Name)
+			names, causes = append(names, change.Name), append(causes, change.Cause())
 		}
 	}
-	return names
+	slices.Sort(causes)
+	return names, slices.Compact(causes)
 }
