@@ -52,6 +52,7 @@
 //	├──► storage                            shared storage, where there is no copy
 //	├──► move                               a planned move: live, or with a shutdown
 //	├──► probe                              whether the target of a planned move answers
+//	├──► inquiry                            the records of the other copies, before a daemon first uses its own
 //	├──► proposal                           the next generation, which the log is asked for
 //	└──► pendingMove ──► partner            an operator's order that takes several steps
 //

@@ -38,6 +38,13 @@ func (h host) Fault(part pool.Part)               { h.fault(part) }
 func (h host) Leased() bool                       { return h.lease.Valid() }
 func (h host) Renewed(id model.NodeID) model.Time { return h.renewals[id] }
 
+func (h host) HeardByOthers(id model.NodeID) bool {
+	return slices.ContainsFunc(h.others, func(other model.NodeID) bool {
+		p := &h.peers[other]
+		return !p.suspected && p.hears.Has(id)
+	})
+}
+
 func (h host) HearsQuorum() bool {
 	voters, heard := h.log.Voters(), h.hears()&h.near.With(h.cfg.ID)
 	return h.Decides() && 2*(voters&heard).Len() > voters.Len()

@@ -95,6 +95,14 @@ func (n *Node) OnlyCopyStale(id model.VMID) bool {
 	return t != nil && t.OnlyCopyStale()
 }
 
+// NewerCopy returns the host whose copy of a VM is proved to hold more than the one here, although that counts as in sync, or NoNode.
+func (n *Node) NewerCopy(id model.VMID) model.NodeID {
+	if t := n.vm(id); t != nil {
+		return t.NewerCopy()
+	}
+	return model.NoNode
+}
+
 // StaleWhileOff reports whether a VM is off, and could not be started from this host's copy although that counts as in sync.
 func (n *Node) StaleWhileOff(id model.VMID) bool {
 	t := n.vm(id)

@@ -115,9 +115,10 @@ func writtenAfterChoice(source, target *model.CopyRecord) bool {
 	})
 }
 
-// Outdated reports whether another copy has gone on from a host's own one, which so lacks acknowledged writes.
+// Outdated reports whether another copy has gone on from a host's own one, in a new branch or in the same. The own one then lacks
+// acknowledged writes.
 func Outdated(own, other *model.CopyRecord, otherHost model.NodeID) bool {
-	return !other.Partial && slices.Index(other.History, own.Newest()) > 0 && !supersedes(own, other, otherHost) && !off()
+	return !other.Partial && slices.Contains(other.History, own.Newest()) && !supersedes(own, other, otherHost) && !off()
 }
 
 // MarksSuffice reports whether the write intent of two copies covers all that differs between them in a generation. It need not if the

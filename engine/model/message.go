@@ -108,6 +108,8 @@ const (
 	MsgSummed
 
 	// MsgProbe asks the target of a planned move whether it can take the VM: VM, ID; from Protocol7 on. MsgProbeAck says that it can: VM, ID.
+	// With FlagUnsure it asks for the record of the receiver's copy instead, and the answer adds Gen and, if the copy is usable, Data.
+	// Earlier releases ignore the flag.
 	MsgProbe
 	MsgProbeAck
 )

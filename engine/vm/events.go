@@ -176,9 +176,14 @@ func (v *VM) told(m *model.Message) {
 			v.takeShared(m)
 		}
 	case model.MsgProbe:
-		v.answerProbe(m)
+		if m.Flags.Has(model.FlagUnsure) {
+			v.answerInquiry(m)
+		} else {
+			v.answerProbe(m)
+		}
 	case model.MsgProbeAck:
 		v.probe.acknowledged(m)
+		v.inquiry.acknowledged(m)
 	case model.MsgForward:
 		v.route.carry(m)
 	}

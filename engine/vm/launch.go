@@ -78,6 +78,9 @@ func (i *instance) barred() bool {
 func (v *VM) launch() {
 	i, p := &v.instance, &v.pairing
 	v.disk.trust() // only an operator's order gets here with a copy that is not the truth
+	if v.recoveryCopyMayBeNewer() {
+		v.disk.record.leavePrivateBranch()
+	}
 	i.begin()
 	var last model.Epoch
 	if i.right.cause == pool.KindPromote {

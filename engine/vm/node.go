@@ -26,6 +26,8 @@ type Node interface {
 	Peer(model.NodeID) Peer
 	// Vouched reports whether somebody who is heard still hears a member that is silent here.
 	Vouched(model.NodeID) bool
+	// HeardByOthers is like Vouched, but also counts distant members, which notice a silence late.
+	HeardByOthers(model.NodeID) bool
 	// Denied reports whether all who could do so are heard, and do not hear it either.
 	Denied(model.NodeID) bool
 	// Link returns the link that messages to a member take at present.

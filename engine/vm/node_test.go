@@ -76,6 +76,7 @@ func (n *node) Token() uint64                    { n.tokens++; return n.tokens <
 func (n *node) Session() uint64                  { n.tokens++; return n.tokens }
 func (n *node) Peer(id model.NodeID) Peer        { return n.peers[id] }
 func (n *node) Vouched(model.NodeID) bool        { return false }
+func (n *node) HeardByOthers(model.NodeID) bool  { return false }
 func (n *node) Denied(model.NodeID) bool         { return false }
 func (n *node) Link(model.NodeID) model.Link     { return model.LinkA1 }
 func (n *node) Able() model.NodeSet              { return n.members.Hosts }

@@ -264,17 +264,18 @@ func (v *VM) reviewRecord() {
 	}
 	r.update()
 	v.reviewProgress()
+	v.inquire()
 	if r.own == nil || d.lacks || v.HasInstance() || !v.cfg.InSync.Has(v.Self) {
 		return
 	}
-	why := ""
-	if theirs, _ := v.partnerRecord(); r.own.Partial {
-		why = "it is incomplete, because its resync was interrupted or its data is gone, and is not started"
-	} else if theirs != nil && !v.partner.report.flags.Has(model.FlagLost) && mirror.Outdated(r.own, theirs, v.partner.home) {
-		why = "the other copy has newer writes, which an override has hidden from the log; this one is not started"
-	}
-	if why != "" {
-		d.distrust(why)
+	switch newer := v.NewerCopy(); {
+	case r.own.Partial:
+		d.distrust("it is incomplete, because its resync was interrupted or its data is gone, and is not started")
+	case newer == model.NoNode:
+	case newer == v.partner.home:
+		d.distrust("the other copy has newer writes, which an override or a restore has hidden from the log; this one is not started")
+	default:
+		d.distrust("the recovery copy has newer writes, which an override or a restore has hidden from the log; this one is not started")
 	}
 }
 

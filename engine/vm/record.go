@@ -194,6 +194,14 @@ func (r *record) hasNewRecoveryCopy() bool {
 	return private && r.alone() && r.cfg.Recovery != model.NoNode && r.own.Newest().Gen < r.cfg.History
 }
 
+// leavePrivateBranch comes before a guest boots from a copy that may have gone back in a branch which the recovery copy has too. If the
+// count went on in that branch, it would overtake the recovery copy's, and nothing would show any more that they have parted.
+func (r *record) leavePrivateBranch() {
+	if r.own.Private && r.own.Newest().Gen < r.cfg.Gen {
+		r.store(r.branched())
+	}
+}
+
 // update records what is due while the copy is open.
 func (r *record) update() {
 	inSync := r.own != nil && !r.own.Partial && r.cfg.InSync.Has(r.Self)

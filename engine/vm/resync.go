@@ -39,6 +39,8 @@ func (v *VM) resyncWhileOff() {
 		return
 	}
 	switch m := v.disk.mirror; {
+	case v.inquire(): // a newer copy that refused this one would be set aside, and could not show its record any more
+		return
 	case behind:
 		v.detachPartner()
 	case v.cfg.InSync != v.cfg.Homes || v.partner.home == model.NoNode:
@@ -98,11 +100,11 @@ func (v *VM) beginIdle() bool {
 		d.close()
 		v.pairing.discard()
 	}
+	if v.cfg.InSync.Has(v.Self) && (d.mirror == nil && !v.ensureDisk() || d.lacks) {
+		return false
+	}
 	if d.mirror != nil {
 		return true
-	}
-	if v.cfg.InSync.Has(v.Self) && (!v.ensureDisk() || d.lacks) {
-		return false
 	}
 	v.shipping.begin(d.serve(v.partner.home, v.cfg.Gen))
 	v.pairing.serveIdle()

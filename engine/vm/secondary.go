@@ -64,6 +64,9 @@ func (v *VM) seekPromotion() {
 	if !truth || v.disk.replica == nil || v.instance.stopped() {
 		return // not the truth (R5), or not to be started
 	}
+	if v.inquire() {
+		return
+	}
 	flags, known := v.partner.reported()
 	gone := known && !flags.Has(model.FlagInstance)
 	stuck := known && flags.Has(model.FlagCannotRun) // its disk failed

@@ -287,9 +287,13 @@ func (v *VM) Discard() {
 }
 
 // OnlyCopyStale reports whether the VM waits for an operator, because the copy here is the only one in sync and may
-// lack what it had called durable.
+// lack what it had called durable. It also does if another copy is proved to be newer, and the other home cannot start the VM either.
 func (v *VM) OnlyCopyStale() bool {
-	return v.disk.lacks && v.cfg.InSync == model.Nodes(v.Self) && !v.HasInstance()
+	if !v.disk.lacks || v.HasInstance() {
+		return false
+	}
+	partnerUnable := v.partner.peer().Silent || v.partner.cannotRun()
+	return v.cfg.InSync == model.Nodes(v.Self) || partnerUnable && v.NewerCopy() != model.NoNode
 }
 
 // StaleWhileOff reports whether the VM is off, and the log counts the copy here as in sync although it may lack what it had called

@@ -31,7 +31,7 @@ func (v *VM) seekStart() {
 		v.cannotRun(!v.disk.truth() || v.disk.unfit(v.partner.unable))
 		return
 	}
-	if v.awaitsRecord() {
+	if v.awaitsRecord() || v.inquire() {
 		return
 	}
 	if v.now() < i.retryAt {

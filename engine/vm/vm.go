@@ -18,6 +18,7 @@ type VM struct {
 	partner  partner
 	move     move
 	probe    probe
+	inquiry  inquiry
 	check    writeCheck
 	instance instance
 	route    route
@@ -50,6 +51,7 @@ func New(id model.VMID, node Node, set *Settings) *VM {
 	v.partner = partner{common: c, tellAt: node.Now()}
 	v.move = move{common: c}
 	v.probe = probe{common: c}
+	v.inquiry = inquiry{common: c}
 	v.check = writeCheck{disk: &v.disk}
 	v.instance = instance{common: c, instanceHistory: &v.ofInstance, silentSince: model.Never}
 	v.route = route{common: c, partner: &v.partner}

@@ -56,7 +56,37 @@ func (r *Reporter) DescribeSplitBrain(c *pool.Config, hosts model.NodeSet) strin
 		api.Command("discard-copy", vm, "--on", host), primary, api.Command("stop", vm), api.Command("force-start", vm, "--on", host))
 }
 
+// newerCopy returns the host whose copy of a VM is known to be newer than the stale one on another, or NoNode.
+func (r *Reporter) newerCopy(c *pool.Config, stale model.NodeID) model.NodeID {
+	switch published := r.alarmsOf(stale); {
+	case slices.Contains(published[newerSecondCopy], c.VM):
+		return c.Homes.Other(stale)
+	case slices.Contains(published[newerRecoveryCopy], c.VM):
+		return c.Recovery
+	}
+	return model.NoNode
+}
+
+// describeNewerCopy says how to start a VM from the copy that has more than its stale one.
+func (r *Reporter) describeNewerCopy(c *pool.Config, stale, newer model.NodeID) string {
+	vm, host, other := r.node.VMName(c.VM), r.node.MemberName(stale), r.node.MemberName(newer)
+	kind, start := "copy", api.Command("force-start", vm, "--on", other)
+	if newer == c.Recovery {
+		kind, start = "recovery copy", api.Command("stop", vm)+", then "+start
+	}
+	text := fmt.Sprintf("The copy of %s on %s is out of date: the %s on %s has newer writes, which a restore from an image or an override has hidden. "+
+		"To start from the newer copy: %s. To give up those writes: %s", vm, host, kind, other, start, api.Command("force-start", vm, "--on", host))
+	heard, _ := r.node.Reach()
+	if absent := c.InSync.Without(stale).Without(newer) &^ heard; !absent.Empty() {
+		text += fmt.Sprintf(". If %s can return, wait for it instead: its copy may have every write", r.node.MemberName(absent.First()))
+	}
+	return text
+}
+
 func (r *Reporter) describeStaleCopy(c *pool.Config, hosts model.NodeSet) string {
+	if newer := r.newerCopy(c, hosts.First()); newer != model.NoNode {
+		return r.describeNewerCopy(c, hosts.First(), newer)
+	}
 	vm, host := r.node.VMName(c.VM), r.node.MemberName(hosts.First())
 	text := fmt.Sprintf("The only in-sync copy of %s, on %s, may be out of date: its host was restored from an image, its disk lost data, or an override hid newer writes. "+
 		"To start from it anyway: %s", vm, host, api.Command("force-start", vm, "--on", host))
@@ -74,7 +104,10 @@ func (r *Reporter) describeStaleCopy(c *pool.Config, hosts model.NodeSet) string
 // onlyCopyStale reports whether a VM does not start because its only in-sync copy may be out of date.
 func (r *Reporter) onlyCopyStale(c *pool.Config) bool {
 	host := r.alarms.hosts(events.StaleCopy, c.VM).First()
-	return host != model.NoNode && c.InSync == model.Nodes(host)
+	if host == model.NoNode || !c.InSync.Has(host) {
+		return false
+	}
+	return c.InSync == model.Nodes(host) || r.newerCopy(c, host) != model.NoNode
 }
 
 // addStaleCopies adds those VMs.
@@ -84,9 +117,10 @@ func (w *view) addStaleCopies(s *v1.StatusResponse) {
 		if !w.onlyCopyStale(&c) {
 			continue
 		}
-		items = append(items, w.alarmItem(todo.StaleCopy, &c, c.InSync, w.describeStaleCopy))
+		stale := w.alarms.hosts(events.StaleCopy, c.VM).First()
+		items = append(items, w.alarmItem(todo.StaleCopy, &c, model.Nodes(stale), w.describeStaleCopy))
 		if !c.Off {
-			s.Vms[i].Note = fmt.Sprintf("needs your decision: its only copy, on %s, may be out of date", w.node.MemberName(c.InSync.First()))
+			s.Vms[i].Note = fmt.Sprintf("needs your decision: its only copy, on %s, may be out of date", w.node.MemberName(stale))
 		}
 	}
 	w.toDo = append(items, w.toDo...)

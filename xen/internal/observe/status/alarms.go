@@ -38,6 +38,12 @@ var alarmKinds = map[*events.Kind]func(*Reporter, *pool.Config, model.NodeSet) s
 // hostAlarms is the document in which a member publishes its alarms, by the codes of their events. The VMs of each are sorted.
 type hostAlarms map[string][]model.VMID
 
+// These keys of hostAlarms are no alarms of their own. They say of a stale copy which other one is proved to be newer.
+const (
+	newerSecondCopy   = "newer-second-copy"
+	newerRecoveryCopy = "newer-recovery-copy"
+)
+
 func alarmsKey(host model.NodeID) model.DocumentKey {
 	return model.DocumentKey{Node: host, Number: node.DocumentAlarms}
 }
@@ -124,6 +130,13 @@ func (r *Reporter) alarmsOf(host model.NodeID) hostAlarms {
 		raise(events.BootFailed, n.Unbootable(c.VM))
 		raise(events.StaleCopy, n.OnlyCopyStale(c.VM))
 		raise(events.DiskChanged, c.Homes.Has(host) && r.changedHere(c.VM))
+		if newer := n.Engine().NewerCopy(c.VM); newer != model.NoNode && n.OnlyCopyStale(c.VM) {
+			key := newerSecondCopy
+			if newer == c.Recovery {
+				key = newerRecoveryCopy
+			}
+			found[key] = append(found[key], c.VM)
+		}
 	}
 	return found
 }

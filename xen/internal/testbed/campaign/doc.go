@@ -73,11 +73,14 @@
 //     VM's own lacks, and restore and delete all of them. A command that says that nothing was changed gives up nothing.
 //     A guest that was given up runs on while its host is cut off, and a backup to a file there needs only that guest's writes.
 //     What it writes after the command is not given up: that must be kept, and named in a to-do.
-//   - After declare-dead, restore-unnoticed, or the revert of a host with the only copy in sync to an image that is too young to be
-//     detected, a VM may run on either side of a split brain. That ends 4 s after all members are back and no command is
-//     pending. Until then guests and backups need the writes that were in every copy, and while the other machines stay off also all
-//     later ones. The writes of both sides must still be kept, and a to-do must say that a VM runs without some, unless only a
-//     machine that is no member has them. Once all members are back, an image of a VM that is off needs those of every copy in sync.
+//   - After declare-dead or restore-unnoticed, a VM may run on either side of a split brain. That ends 4 s after all members are back
+//     and no command is pending. Until then guests and backups need the writes that were in every copy, and while the other machines
+//     stay off also all later ones. The writes of both sides must still be kept, and a to-do must say that a VM runs without some,
+//     unless only a machine that is no member has them. Once all members are back, an image of a VM that is off needs those of every
+//     copy in sync.
+//   - If the only copy in sync of a VM returns from an image that is too young for the log to reveal it, that VM may run without the
+//     later writes, unless its recovery copy has counted some and can be reached. Those that a disk still has must be kept, and named
+//     in a to-do.
 //   - A write that only a restored host had, in a volume that is newer than its records, may be kept as a saved version of its block.
 //   - A probe waits 4 s after a fault and 1 s after a command, because members need time to learn of them. While a host has a fault
 //     that shows only on use, such as a failing disk or a kernel that was removed while its daemon ran, it cuts no power, and demands

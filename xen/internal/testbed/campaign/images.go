@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"holdfast/engine/model"
 	"holdfast/engine/pool"
 )
 
@@ -23,11 +22,12 @@ const countTime = 2 * time.Second
 type systemImage struct {
 	taken   time.Time
 	foreign map[string][]byte
+	configs map[string]pool.Config
 }
 
 func (w *world) saveImage(m *machine) error {
 	w.quiesce()
-	m.image = &systemImage{time.Now(), maps.Clone(m.foreign)}
+	m.image = &systemImage{time.Now(), maps.Clone(m.foreign), maps.Clone(w.configs)}
 	return m.storage.Save()
 }
 
@@ -55,19 +55,6 @@ func (w *world) revert(m *machine, withCopies bool) error {
 		})
 		return m.storage.RestoreCopiesFolder()
 	})
-}
-
-// revertAnyImage is revert for an image that may be too young for the log to reveal it. If the host had the only copy in sync of a VM, no other
-// one can take that over, and it boots from the image as after restoreUnnoticed.
-func (w *world) revertAnyImage(m *machine, withCopies bool) error {
-	hadOnlyCopy := slices.ContainsFunc(slices.Collect(maps.Values(w.configs)), func(c pool.Config) bool {
-		return c.Level != model.LevelNone && c.InSync == model.Nodes(m.number())
-	})
-	err := w.revert(m, withCopies)
-	if err == nil && withCopies && hadOnlyCopy && time.Since(m.image.taken) < imageAge {
-		w.allowSplit()
-	}
-	return err
 }
 
 // restoreImage is revert as the manual has it: the image is old enough, and the host starts while all other members run.

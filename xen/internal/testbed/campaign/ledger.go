@@ -118,6 +118,7 @@ type dataset struct {
 	overrides  int             // ledger.overrides when a guest last answered in a calm pool
 	// common was in every copy at the last override, and sinceOverride was acknowledged after it.
 	common, sinceOverride writes
+	youngImage            *youngImage // nil: its only copy in sync has not gone back to one since a guest last answered
 
 	replacements []*replacement // that may yet take effect
 	replaced     *replacement   // the last that has; nil: none, or an operator has chosen other data since
@@ -315,6 +316,7 @@ func (w *world) acknowledge(g *guest, began time.Time) {
 	if g.started.After(g.vm.removed) {
 		g.vm.lastSeen = g
 	}
+	w.reviewYoungImage(g)
 	owed := w.owedToGuest(d)
 	if w.noteCalm(began) {
 		g.abandoned = false // a command whose outcome was unknown has had no effect, or else this is a second instance

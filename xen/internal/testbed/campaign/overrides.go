@@ -122,7 +122,12 @@ func (w *world) noteCalm(since time.Time) bool {
 // continueFrom makes a guest the VM's only instance, and sets aside the writes that it lacks.
 func (d *dataset) continueFrom(g *guest) {
 	d.speaker = g
-	for _, x := range d.required.without(g.view().history()) {
+	d.setAside(d.required.without(g.view().history()))
+}
+
+// setAside lets the VM run without some writes. They must still be kept.
+func (d *dataset) setAside(lacks []*write) {
+	for _, x := range lacks {
 		x.setAside = true
 		delete(d.required, x)
 	}
