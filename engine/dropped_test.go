@@ -1,6 +1,7 @@
 package engine_test
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -31,4 +32,49 @@ func TestDroppedSharedVMDoesNotResetItsHost(t *testing.T) {
 	require.Empty(t, r.members[1].node.Pool().VMs())
 	require.Empty(t, r.members[1].instances)
 	require.Empty(t, r.said("reset by its watchdog"))
+}
+
+// restoreUnnoticed returns host 2 to an image while host 1 is cut off. The witness was off since the image was taken, so the two
+// continue the log from there. meanwhile is what host 1 decides before that. Host 1 then returns, and has to start its log over.
+func (r *runner) restoreUnnoticed(meanwhile func()) {
+	r.kill(3, true)
+	image := slices.Clone(r.members[2].records)
+	meanwhile()
+	r.run(15 * time.Second)
+	r.kill(1, false)
+	r.kill(2, true)
+	r.members[2].records = image
+	r.start(2)
+	r.start(3)
+	r.run(5 * time.Second)
+	r.start(1)
+	r.run(30 * time.Second)
+	require.NotEmpty(r.t, r.said("1:", "amnesia"), "host 1 has not started over")
+}
+
+// The leader's snapshot is older than the VM, which both logs have.
+func TestSnapshotOfAReplayedLogDropsNoVM(t *testing.T) {
+	r := newPool(t, 4, model.Nodes(1, 2), model.Nodes(3), nil)
+	r.run(time.Second)
+	r.start(4)
+	r.order(1, model.Order{Kind: model.OrderJoin, Node: 4}) // a snapshot follows every change of members
+	r.run(3 * time.Second)
+	r.kill(4, true)
+	r.create(model.LevelNone, 1, false)
+	r.run(3 * time.Second)
+
+	r.restoreUnnoticed(func() {})
+	require.Empty(t, r.said("dropped"))
+	require.Empty(t, r.said("fenced"))
+	require.True(t, r.members[1].node.Runs(1))
+}
+
+// The leader has no snapshot, and sends its whole log.
+func TestVMIsDroppedWithoutASnapshot(t *testing.T) {
+	r := newRunner(t, 3, nil)
+	r.run(time.Second)
+	r.restoreUnnoticed(func() { r.create(model.LevelHA, 1, false) })
+	require.Empty(t, r.members[1].node.Pool().VMs())
+	require.Len(t, r.said("1:", "dropped"), 1)
+	require.Empty(t, r.members[1].instances)
 }

@@ -18,6 +18,9 @@ func (n *Node) drain() {
 	n.leads = n.log.Leading()
 	n.log.Drain(&n.out, n.apply)
 	n.recalled = nil
+	if n.outgrown == nil && n.endDropped() {
+		n.syncVMs() // an earlier VM of a dropped one's number may be back
+	}
 	for n.outgrown == nil && n.review() {
 		n.log.Drain(&n.out, n.apply)
 	}
@@ -118,7 +121,10 @@ func (n *Node) restore(snapshot []byte) {
 	n.pool = state
 	n.rely.newest, n.rely.all = unnumbered, unnumbered
 	n.resolveFromSnapshot()
-	n.endDropped(before)
+	if n.replaced == nil && before.Applied() != 0 {
+		n.replaced = before
+	}
+	n.endDropped()
 	n.compareDocuments(before)
 	if snapshot != nil && was && !n.member() {
 		n.abandonLogCommands()

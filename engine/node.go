@@ -17,7 +17,7 @@ type Node struct {
 	incarnation uint64
 	log         *control.Log
 	pool        *pool.State
-	replaced    *pool.State // what pool was before the log was emptied, until a snapshot follows
+	replaced    *pool.State // what pool was before it was replaced, until the log has caught up
 
 	peers  []peer // by NodeID
 	others []model.NodeID

@@ -109,13 +109,11 @@ func (n *Node) AfterOverride() (*pool.State, error) {
 	return state, nil
 }
 
-// endDropped ends the VMs that an override has dropped. before is the state that a snapshot has just replaced.
-func (n *Node) endDropped(before *pool.State) {
-	if before.Applied() != 0 {
-		n.replaced = before
-	}
-	if n.replaced == nil || n.pool.Applied() == 0 {
-		return
+// endDropped ends the VMs that an override or an undetected restore has dropped, and reports whether it has looked for them. It cannot
+// while the log is being replayed: an early state also lacks VMs that both histories have.
+func (n *Node) endDropped() bool {
+	if n.replaced == nil || !n.log.Recovered() {
+		return false
 	}
 	for _, cfg := range n.replaced.VMs() {
 		if !n.pool.NeverHad(n.replaced, cfg.VM) {
@@ -130,4 +128,5 @@ func (n *Node) endDropped(before *pool.State) {
 		n.out.Notify(model.NoticeDropped, cfg.VM, n.cfg.ID).Gen = cfg.Gen
 	}
 	n.replaced = nil
+	return true
 }
