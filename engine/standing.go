@@ -109,6 +109,12 @@ func (n *Node) StaleWhileOff(id model.VMID) bool {
 	return t != nil && t.StaleWhileOff()
 }
 
+// ChosenAfterDiverging reports whether an operator has chosen this host's diverged copy of a VM, which has not been opened since.
+func (n *Node) ChosenAfterDiverging(id model.VMID) bool {
+	t := n.vm(id)
+	return t != nil && t.ChosenAfterDiverging()
+}
+
 // CopyUnusable reports whether a VM cannot be started from this host's copy at present, even by force.
 func (n *Node) CopyUnusable(id model.VMID) bool {
 	t := n.vm(id)

@@ -286,6 +286,12 @@ func (v *VM) Discard() {
 	v.partner.tellSoon()
 }
 
+// ChosenAfterDiverging reports whether the VM is to go on from the diverged copy here. It is opened with FlagLost because it may differ
+// from the other one anywhere, but has lost nothing.
+func (v *VM) ChosenAfterDiverging() bool {
+	return v.standing.Trust == Unrelated && v.cfg.InSync == model.Nodes(v.Self)
+}
+
 // OnlyCopyStale reports whether the VM waits for an operator, because the copy here is the only one in sync and may
 // lack what it had called durable. It also does if another copy is proved to be newer, and the other home cannot start the VM either.
 func (v *VM) OnlyCopyStale() bool {

@@ -179,8 +179,7 @@ func TestRotNearPowerCut(t *testing.T) {
 		v.read(0)
 		v.B.PowerOn()
 		v.settle()
-		v.requireKept("8192", v.data[rottenAt:][:blockBytes]) // b was outdated by then, so there is no to-do
-		v.awaitEvents(v.A, "writes-interrupted a")
+		v.requireToDo()
 	})
 }
 
@@ -420,7 +419,6 @@ func TestOldCopyOffersItsVersionsOfDoubtfulBlocks(t *testing.T) {
 			_, err := os.Stat(v.b)
 			return errors.Is(err, fs.ErrNotExist)
 		})
-		v.requireKept("8192", v.data[rottenAt:][:blockBytes])
-		v.awaitEvents(v.A, "writes-interrupted a")
+		v.requireToDo()
 	})
 }

@@ -44,7 +44,7 @@ type Copy struct {
 	maybeUnallocated []layout.Part // see maybeUnallocatedParts
 	scrub            *scrubProgress
 	secured          securedExtents
-	changedBeside    bool          // the opening has found other data than the records describe
+	changedBeside    bool          // the opening has found other data or another history than the records describe
 	noHints          bool          // its void checksums describe other data, or it has never had any
 	paired           bool          // Place.Paired
 	closedAs         *marks.State  // in place of marks, during a visit to a closed copy

@@ -61,6 +61,9 @@ func (c *Copy) voidSums(x uint32) error {
 	return c.sums.writeBoth(s.first, known, hints)
 }
 
+// HasVoidChecksums reports whether the opening has found checksums that count only as hints.
+func (c *Copy) HasVoidChecksums() bool { return c.some && !c.noHints }
+
 // noteHinted notes whether an extent may have doubtful blocks.
 func (c *Copy) noteHinted(x uint32, hinted bool) {
 	c.mu.Lock()

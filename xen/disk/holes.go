@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 
 	"holdfast/engine/model"
+	"holdfast/xen/disk/device"
 	"holdfast/xen/disk/marks"
 	"holdfast/xen/disk/sums"
 	"holdfast/xen/internal/base/claim"
@@ -47,6 +48,8 @@ type hole struct {
 	Written uint8 `json:"written,omitempty"`
 	// Unread says that the device could not read it.
 	Unread bool `json:"unread,omitempty"`
+	// Found is the Fingerprint of what the device has there, or 0. It shows whether somebody has written to the block past the copy.
+	Found uint64 `json:"found,omitempty"`
 	// UntouchedSince is only sent, and never stored: see KeepUntouched.
 	UntouchedSince uint64 `json:"untouchedSince,omitempty"`
 }
@@ -80,8 +83,8 @@ var (
 // load reads what an earlier life knew of a copy. void: it has other data since.
 // A copy takes over the data of the one that it replaces, and therefore its shared holes.
 func (h *holes) load(p Place, head *marks.Head, void bool) error {
-	h.path, h.made, h.of = filepath.Join(p.Folder, holesFile), head.Made, map[int64]hole{}
-	h.files = p.devices()
+	h.path, h.made, h.files = filepath.Join(p.Folder, holesFile), head.Made, p.devices()
+	h.publish(map[int64]hole{})
 	text, err := os.ReadFile(h.path)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
@@ -104,6 +107,38 @@ func (h *holes) load(p Place, head *marks.Head, void bool) error {
 		h.publish(stored.Blocks)
 	}
 	return nil
+}
+
+// loadHoles reads the list for an opening. If somebody else may have written to the disks, those blocks stay on it that are as they were.
+func (c *Copy) loadHoles(p Place) error {
+	err := c.holes.load(p, &c.head, false)
+	if p.Beside && (err != nil || c.dropRewrittenHoles() != nil) { // the copy must also open on a full file system
+		return c.holes.load(p, &c.head, true)
+	}
+	return err
+}
+
+func (c *Copy) dropRewrittenHoles() error {
+	changed := map[int64]hole{}
+	for block, one := range c.holes.of {
+		data := c.blockBuffer(block)
+		switch {
+		case one.Found == 0 || one.Unread || !c.readsInto(data, block*sums.Block) || Fingerprint(data) != one.Found:
+			changed[block] = hole{}
+		case device.IsBlank(data): // zeros may have been written over zeros, so no repair may bring the former data back
+			one.Sum, one.Digest = untold, 0
+			changed[block] = one
+		}
+	}
+	return c.holes.set(changed)
+}
+
+// fingerprint returns hole.Found for a block that the caller has taken.
+func (c *Copy) fingerprint(block int64) uint64 {
+	if data := c.blockBuffer(block); c.readsInto(data, block*sums.Block) {
+		return Fingerprint(data)
+	}
+	return 0
 }
 
 // dropUnshared is for a copy whose checksums are void. The shared holes stay: a resync has delivered nothing for them, so the device has
@@ -189,6 +224,9 @@ func (c *Copy) note(d damage) (map[int64]hole, error) {
 		one, found := present[wrong.block]
 		if !found {
 			one = newHole(known[wrong.block-s.first], digests[wrong.block-s.first])
+			if !wrong.unread {
+				one.Found = c.fingerprint(wrong.block)
+			}
 		}
 		noted[wrong.block] = one
 	}
@@ -226,6 +264,8 @@ func (c *Copy) patch(found map[int64]hole, at, n int64) error {
 		one.Unread = false // the device may have put it elsewhere
 		if one.Written |= now; one.Written == c.all(block) {
 			one = hole{}
+		} else {
+			one.Found = c.fingerprint(block)
 		}
 		if one.Sum == 0 && now != c.all(block) {
 			b := make([]byte, min(sums.Block, c.head.Size-block*sums.Block))

@@ -3,6 +3,8 @@ package disk
 import (
 	"bytes"
 	"errors"
+	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -36,10 +38,14 @@ func TestMissingBlockOutlastsTheChecksums(t *testing.T) {
 		change  func(*machine)
 		missing bool
 	}{
-		"later generation": {func(m *machine) { m.head.Made = 9 }, true},
-		"stale":            {func(m *machine) { m.place.Stale = true }, true},
-		"both":             {func(m *machine) { m.head.Made, m.place.Stale = 9, true }, true},
-		"restored":         {func(m *machine) { m.place.Beside = true }, false},
+		"later generation":  {func(m *machine) { m.head.Made = 9 }, true},
+		"stale":             {func(m *machine) { m.place.Stale = true }, true},
+		"both":              {func(m *machine) { m.head.Made, m.place.Stale = 9, true }, true},
+		"written elsewhere": {func(m *machine) { m.place.Beside = true }, true},
+		"written there": {func(m *machine) {
+			m.place.Beside = true
+			m.writeBeside(100)
+		}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			from, to, b := newMachine(t, t.TempDir(), 1), newMachine(t, t.TempDir(), 1), make([]byte, 8*Sector)
@@ -66,6 +72,35 @@ func TestMissingBlockOutlastsTheChecksums(t *testing.T) {
 			require.NoError(t, reopened.Close())
 		})
 	}
+}
+
+// writeBeside changes a byte of the closed copy.
+func (m *machine) writeBeside(at int64) {
+	f, err := os.OpenFile(filepath.Join(m.place.Folder, "data"), os.O_RDWR, 0)
+	require.NoError(m.t, err)
+	_, err = f.WriteAt([]byte{0xee}, at)
+	require.NoError(m.t, errors.Join(err, f.Close()))
+}
+
+// TestBadBlockOutlastsWritesFromDom0: only a block that was written to leaves the list, and the others can still be repaired.
+func TestBadBlockOutlastsWritesFromDom0(t *testing.T) {
+	m, good, b := newMachine(t, t.TempDir(), 1), make([]byte, 8*Sector), make([]byte, 8*Sector)
+	m.write(0, 32, true)
+	require.NoError(t, m.copy.Read(0, good))
+	m.damage(100)
+	m.damage(5000)
+	require.ErrorIs(t, m.copy.Read(0, make([]byte, 16*Sector)), ErrWrong)
+	require.NoError(t, m.copy.Close())
+
+	m.writeBeside(5001)
+	m.place.Beside = true
+	m.open()
+	require.ErrorIs(t, m.copy.Read(0, b), ErrWrong)
+	require.NoError(t, m.copy.Read(8, b))
+	require.NoError(t, m.copy.Repair(0, good))
+	require.NoError(t, m.copy.Read(0, b))
+	require.Equal(t, good, b)
+	require.NoError(t, m.copy.Close())
 }
 
 // TestPartOfWrongBlockIsWritten: it can be read then, and the rest of the block is as wrong as before, also after a loss of power.

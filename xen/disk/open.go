@@ -34,6 +34,8 @@ type Place struct {
 	Beside bool
 	// Stale says that the copy may be older than its records show, as on a host that was restored from an image. It counts as lost until Trust.
 	Stale bool
+	// Chosen says that an operator has chosen the copy after it had diverged. It counts as lost until Trust, but keeps its checksums.
+	Chosen bool
 	// InSync says that the data counts as it is, so a copy of an earlier generation keeps its checksums.
 	InSync bool
 	// Paired says that the other copy is in sync too, so that it is worth asking about blocks that never had a checksum.
@@ -181,28 +183,32 @@ func (p Place) open(d *Disk) (device.Device, error) {
 // begin looks at what the last one to use the copy left.
 func (c *Copy) begin(p Place) error {
 	state := c.marks.State()
-	c.lost = c.broken(p) || c.lost || state.Lost || p.Stale
-	if err := c.holes.load(p, &c.head, p.Beside); err != nil {
+	outdated := c.broken(p) || c.lost || state.Lost || p.Stale || p.Chosen && p.writtenSinceClose(&state)
+	c.lost = outdated || p.Chosen
+	if err := c.loadHoles(p); err != nil {
 		return err
 	}
-	if c.lost {
+	if outdated {
 		_ = c.holes.dropUnshared() // the copy must also open on a full file system, and a resync overwrites those that stay
 	}
 	if err := c.restoreHoleSums(); err != nil {
 		return err
 	}
 	opening := c.marks.NewOpening()
+	void := outdated || p.Beside
+	c.blind, c.noHints = unreliableExtents(&state), void || state.Opening == 0
+	if void {
+		c.blind.Fill(int(c.head.Extents))
+	}
 	if c.changedBeside = c.lost || p.Beside; c.changedBeside {
 		state.Marked.Fill(int(c.head.Extents))
 		c.marks.IntendAll(state.Marked, nil)
-		state.Clean = false
 	}
 	if c.lost {
 		c.marks.Lose()
 	}
-	c.blind, c.noHints = unreliableExtents(&state), c.changedBeside || state.Opening == 0
 	c.some = c.blind.Len() > 0
-	c.scrub.load(p, &c.head, c.blind, c.changedBeside)
+	c.scrub.load(p, &c.head, c.blind, void)
 	if c.some && !c.changedBeside {
 		c.beginUntouched()
 	}

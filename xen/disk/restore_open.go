@@ -18,6 +18,9 @@ func OpenRestored(p Place, want marks.Head, paired bool) (*Copy, error) {
 	found, _, err := p.ReadMarks()
 	paired = paired && err == nil && found.Is(want) && p.Supersedes == 0 // else it grows, is made anew, or becomes a recovery copy
 	p.Beside = true
+	if err := p.devices().Remove(filepath.Join(p.Folder, holesFile)); err != nil { // every block was replaced, if only by the same bytes
+		return nil, err
+	}
 	c, err := Open(p, want)
 	if err != nil {
 		return nil, err

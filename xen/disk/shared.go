@@ -31,7 +31,7 @@ func (c *Copy) share(d damage, state uint64) ([]byte, error) {
 		if one.Sum == untold && c.isUntouched(wrong.block) {
 			one.UntouchedSince = state
 		}
-		one.Unread = false
+		one.Unread, one.Found = false, 0
 		sent[wrong.block] = one
 	}
 	if err := c.holes.set(found); err != nil {
@@ -94,7 +94,7 @@ func (c *Copy) adopt(s span, wrong map[int64]hole) error {
 		if err != nil {
 			return err
 		}
-		one.Written, one.UntouchedSince = 0, 0
+		one.Written, one.UntouchedSince, one.Found = 0, 0, Fingerprint(mine)
 		switch {
 		case one.matches(mine):
 			found[block] = hole{}

@@ -63,7 +63,8 @@
 //   - A block that has rotted in a copy or a snapshot stays intact on some member, and no guest, clone, snapshot or backup gets it
 //     wrong. A revert keeps every block intact in its snapshot. At the end each guest can read all its data, and if the daemons
 //     scrub, no bad block is left in a snapshot or in the copies of a running VM. One that such a copy reports is always repaired.
-//   - After rot-and-cut, a guest gets the bad block only at level ft, or if the other host is late. A to-do then names the good one.
+//   - If a power cut or a failed flush voids the checksum of a wrong block that another copy in sync has intact, a guest gets it only
+//     at level ft, or if the other host is late. Images of that guest may have it too. A to-do then names the good one.
 //   - crash: no daemon ends by itself, panics or hangs.
 //
 // These are the exceptions:
@@ -93,9 +94,10 @@
 //     and start may keep waiting if to-dos report both.
 //   - After an incident with a power cut, a device without an identity may need an operator, as after any other power cut.
 //   - No traffic is redirected through a remote host, which has no replication link.
-//   - A block rots only if another host has it intact, and only after the pool has had 5 s at rest to make checksums. If a later power
-//     cut or failed flush voids its checksum, wrong data is taken back, and the guest writes back an unreadable block that the pool has
-//     saved in a file. While a copy that is in sync has rot, a probe cuts only its host's power. There is no probe while only a host
+//   - A block rots only if another host has it intact, and only after the pool has had 5 s at rest to make checksums. Wrong data is
+//     taken back only if it loses its checksum while no other copy in sync has the block, because nothing can reveal it then. The guest
+//     writes back a block that the pool has saved in a file.
+//     While a copy that is in sync has rot, a probe cuts only its host's power. There is no probe while only a host
 //     that is down or cannot read its disks has a block, and a to-do reports the damage.
 //   - During a fault, leave need not wait for the successors of a host that the pool had replaced before the command. Beside a
 //     member of an earlier release it drops a host without power at once, and rot that only this host could repair is taken back.

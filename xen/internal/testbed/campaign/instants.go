@@ -27,7 +27,7 @@ func (g *guest) state() diskState {
 func (w *world) decodeDisk(what, disk string, data []byte) (slots []*write) {
 	for ; len(data) >= slotSize; data = data[slotSize:] {
 		x := w.decode(data)
-		if x != nil && (x.slot != len(slots) || !bytes.HasPrefix(data, x.block())) {
+		if x != nil && (x.slot != len(slots) || !bytes.HasPrefix(data, x.block()) && !w.hasReachedGuest(x)) {
 			w.violate(RuleStale, "%s has a damaged or misplaced %v in slot %d of %s", what, x, len(slots), disk)
 		}
 		slots = append(slots, x)

@@ -70,7 +70,7 @@ var marks = []reports.MarkCount{
 	{Name: markRotInRecoveryCopy, Text: "A block went bad in a recovery copy."},
 	{Name: markRotInSnapshot, Text: "A block went bad in a snapshot."},
 	{Name: markRotInBroughtData, Text: "A block went bad that had come from protect, import, restore or clone."},
-	{Name: markRotNearPowerCut, Text: "A block went bad beside the guest's writes, just before both hosts lost power."},
+	{Name: markRotNearPowerCut, Text: "A block went bad beside the guest's writes, and then lost its checksum while another copy had it intact."},
 	{Name: markRotWithoutChecksum, Text: "A power cut or a failed flush voided the checksum of a wrong block, so the plan took that damage back."},
 	{Name: markOutOfSpace, Text: "A write failed because its file system had filled up."},
 	{Name: markResyncOfBlocks, Text: "A resync wrote only some blocks of an extent."},

@@ -185,6 +185,7 @@ func (w *world) demandRepairs() {
 	}
 	w.finishCommands()
 	w.heal()
+	w.demandVerdicts()
 	var unrepaired string
 	scrubbed := w.poll(stuckTime, func() bool {
 		w.quiesce()

@@ -60,16 +60,20 @@ func (w *world) rotAndCut(v *vm, m *machine, late bool) error {
 
 // awaitVerdict demands that the good version of a block survives the resync, and that a guest which got the bad one can have it back.
 func (w *world) awaitVerdict(r *copyRot) {
-	v := r.of
 	if !w.poll(stuckTime, func() bool { return w.claim() != nil || w.asksAboutAnonymousDevice(r.host) }) {
 		w.violate(RuleStuck, "the pool is not redundant after a power cut near the rot of %v", r.write)
 		return
 	}
 	w.quiesce()
 	w.checkRotted()
-	if !r.reachedGuest {
-		return // it is like any other rot from now on
+	if r.reachedGuest { // otherwise it is like any other rot from now on
+		w.awaitWriteBack(r)
 	}
+}
+
+// awaitWriteBack demands a to-do about the good version of a block that a guest has got wrong, and has the guest write it back.
+func (w *world) awaitWriteBack(r *copyRot) {
+	v := r.of
 	namesFile := func(item *v1.ToDo) bool { return todo.Is(item, todo.VersionsKept) && item.Vm == v.name }
 	if !w.poll(stuckTime, func() bool { return slices.ContainsFunc(w.status(r.host).GetToDoItems(), namesFile) }) {
 		w.violate(RuleStale, "%s was given corrupt data in place of %v, and no to-do says so", v.name, r.write)
@@ -100,13 +104,24 @@ func (g *guest) checkIntact(x *write, data []byte) bool {
 		return true
 	}
 	for _, r := range g.m.w.copyRots {
-		if r.write == x && r.of == g.vm && r.mayReachGuest {
-			r.reachedGuest = true
+		if r.write != x || r.of != g.vm {
+			continue
+		}
+		if r.mayReachGuest || r.unchecked && g.m.w.cannotConsultOtherCopy(r) {
+			r.mayReachGuest, r.reachedGuest = true, true
 			return false
 		}
 	}
+	if g.m.w.hasReachedGuest(x) { // this is a clone of that guest
+		return true
+	}
 	g.m.w.violate(RuleStale, "%s reads corrupt data in place of %v", g, x)
 	return false
+}
+
+// hasReachedGuest reports whether a guest was given the bad version of a write. An image of its disks may have that too.
+func (w *world) hasReachedGuest(x *write) bool {
+	return slices.ContainsFunc(w.copyRots, func(r *copyRot) bool { return r.write == x && r.reachedGuest })
 }
 
 // isSavedForGuest reports whether the pool has saved the good version of a block whose bad one a guest may be using.

@@ -8,14 +8,15 @@ import (
 	"path/filepath"
 	"slices"
 
+	"holdfast/engine/model"
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/device"
 	intentlog "holdfast/xen/disk/marks"
 )
 
 // This file has what the pool owes for a rotten block whose checksum a later fault of the plan makes void. Of an unreadable block the pool
-// may save the other version in a file, for the operator to write back. Wrong data is taken back, because the copy may be the only one by
-// then, and any command could pass the block on. rot_power_cut.go has the step that leaves it.
+// may save the other version in a file, for the operator to write back. Wrong data is judged as after the step in rot_power_cut.go. It is
+// taken back only if no other copy in sync has the block, because nothing can reveal it then.
 
 // versionsFolder, in the folder for copies, has the versions of blocks that the pool has saved.
 const versionsFolder = ".differing"
@@ -38,7 +39,8 @@ type copyRot struct {
 	life   checksumLife // in which it did
 	voided bool         // it has lost its checksum, and the guest cannot read its good version
 
-	// These belong to rotAndCut.
+	unchecked bool // it has wrong data without a checksum, and another copy that was in sync then has the good version
+	// nearCut says that rotAndCut is waiting for its outcome.
 	nearCut, mayReachGuest, reachedGuest bool
 }
 
@@ -57,13 +59,37 @@ func (m *machine) noteOpen(path string) {
 				continue
 			}
 			f := diskFile{m, w.firstDiskOf(r.of, m)}
-			if m.storage.UndoSilentRot(f.path, lastByte(r.slot)) {
+			others := w.copyFiles(r.of, w.configs[name].InSync.Without(m.number()))
+			if f.isRotten(r.slot) && slices.ContainsFunc(others, r.isIntactIn) {
+				w.say("slot %d of %s has lost its checksum on %s, and another copy has it intact", r.slot, name, m.label)
+				w.mark(markRotNearPowerCut)
+				r.unchecked = true
+				r.mayReachGuest = r.mayReachGuest || w.cannotConsultOtherCopy(r)
+			} else if !r.unchecked && m.storage.UndoSilentRot(f.path, lastByte(r.slot)) {
 				w.say("slot %d of %s has lost its checksum on %s, so its rot is taken back", r.slot, name, m.label)
 				w.mark(markRotWithoutChecksum)
 			}
 			r.voided = r.voided || f.isRotten(r.slot)
 		}
 	})
+}
+
+// cannotConsultOtherCopy reports whether the host of a rotten block has to go on with its own version: at level ft, or while the other
+// home is late.
+func (w *world) cannotConsultOtherCopy(r *copyRot) bool {
+	c := w.configs[r.of.name]
+	answers := func(f diskFile) bool { return f.isReadable() && r.isIntactIn(f) }
+	return c.Level == model.LevelFT || w.partitioned || !slices.ContainsFunc(w.copyFiles(r.of, c.Homes.Without(r.host.number())), answers)
+}
+
+// demandVerdicts follows the last fault. A guest that was given wrong data without a checksum must be able to get the good version back.
+func (w *world) demandVerdicts() {
+	for _, r := range w.copyRots {
+		_, listed := w.configs[r.of.name]
+		if r.unchecked && r.reachedGuest && listed && r.of.current.required[r.write] && r.of.running() != nil {
+			w.awaitWriteBack(r)
+		}
+	}
 }
 
 // savedVersions returns the blocks of a VM that were unreadable without a checksum, and that a host has saved, byte for byte.

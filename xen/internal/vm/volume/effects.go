@@ -103,6 +103,7 @@ func (v *Volume) clearIntent(e *model.Effect) {
 			t.add(extents)
 		}
 		v.copy.open.Forget(extents)
+		v.noteResync()
 	}
 }
 

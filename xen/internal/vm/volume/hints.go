@@ -48,7 +48,7 @@ type DoubtfulBlock struct {
 // referee serves one opening of the copy. Any goroutine but the loop may call its methods.
 type referee struct {
 	v         *Volume
-	paired    bool          // both copies were in sync at the opening
+	paired    bool          // both copies were in sync when the checksums were lost
 	ioTimeout time.Duration // the mirror's
 	former    model.NodeID  // the host with an old copy that is asked in place of the other home, or NoNode
 

@@ -56,7 +56,7 @@ func (v *Volume) judgeWithOldCopy(ctx context.Context, former model.NodeID, exte
 	}
 	var result <-chan error
 	if err := v.node.Do(func() {
-		r := &referee{v: v, former: former, ioTimeout: v.node.Settings().Mirror.IOTimeout}
+		r := &referee{v: v, former: former, paired: v.copy.cutInSync, ioTimeout: v.node.Settings().Mirror.IOTimeout}
 		result = v.startDetached(func(c *disk.Copy) error {
 			for _, x := range extents {
 				if err := c.JudgeExtent(x, r.judge); err != nil {

@@ -30,6 +30,8 @@ type copyState struct {
 
 	checkpointed  bool      // like record, for storedRecord.ranWithCheckpoints
 	checkpointsIn model.Gen // the last one in which noteCheckpoints has written the record
+	cutInSync     bool      // storedRecord.CutInSync after the opening
+	cutRecorded   bool      // the record still has that
 }
 
 // open ends the I/O in flight and opens the copy, also if it is open.
@@ -37,6 +39,7 @@ func (v *Volume) open(e *model.Effect) {
 	id, stale, ioFailed := e.ID, e.Flags.Has(model.FlagLost), v.copy.ioFailed
 	g, definition, domains := v.beginOpening(), v.definition, v.guest.Domains()
 	g.head.Made = e.Gen
+	chosen := stale && v.node.Engine().ChosenAfterDiverging(v.env.ID)
 	stoppedTarget := g.Off && !g.inSync()
 	r := &referee{v: v, paired: g.inSync() && g.InSync.Len() > 1, ioTimeout: v.node.Settings().Mirror.IOTimeout}
 	v.closeCopy(func(o *opener) {
@@ -45,7 +48,7 @@ func (v *Volume) open(e *model.Effect) {
 			o.detachLeftovers(g.disks, domains.Paused)
 		}
 		// Failed tests the disk with a write. Nobody else writes to it: I/O begins, and can fail, only once the mirror is interposed.
-		o.place.Failed, o.place.Stale = ioFailed, stale
+		o.place.Failed, o.place.Stale, o.place.Chosen = ioFailed, stale && !chosen, chosen
 		o.place.Paired = r.paired
 		c, record, err := o.open(&g)
 		if errors.Is(err, errNotWanted) {
@@ -60,13 +63,16 @@ func (v *Volume) open(e *model.Effect) {
 		}
 		checkpointed := new(o.record.get()).ranWithCheckpoints()
 		if err == nil {
+			r.paired = o.noteCut(c, r.paired)
 			c.SetReferee(r.judge)
 			// Before the engine hears that the copy is open: the guest's first write already depends on them.
 			if found := o.recoverProperties(definition, g.disks, domains.Domain); found != nil {
 				v.node.Post(func() { v.adoptProperties(found) })
 			}
 		}
+		cutRecorded := o.record.get().CutInSync
 		v.node.Post(func() {
+			v.copy.cutInSync, v.copy.cutRecorded = cutRecorded, cutRecorded
 			v.copy.record, v.copy.checkpointed, v.copy.larger = record, checkpointed, larger
 			v.opened(id, c, err)
 		})
@@ -178,6 +184,7 @@ func (o *opener) open(r *role) (*disk.Copy, *model.CopyRecord, error) {
 		c, record, err = o.openRecorded(r)
 	}
 	o.paired = pairedRestore{}
+	o.place.Chosen = false
 	if o.place.Supersedes = 0; err != nil {
 		return nil, record, err
 	}

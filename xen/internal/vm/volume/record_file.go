@@ -36,6 +36,8 @@ type storedRecord struct {
 	Spare bool `json:"spare,omitempty"`
 	// Checkpointed is the last branch on which the guest has had checkpoints here below level ft.
 	Checkpointed uint64 `json:"checkpointed,omitempty"`
+	// CutInSync says that the copy has lost checksums while the other one was in sync, and that no resync has followed yet.
+	CutInSync bool `json:"cutInSync,omitempty"`
 
 	model.CopyRecord
 }
