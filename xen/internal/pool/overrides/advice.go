@@ -36,7 +36,7 @@ func (t *Tracker) locateData(c Change) string {
 	if c.Newest == model.NoNode {
 		return ""
 	}
-	text := fmt.Sprintf(" Its newest data is on %s, in %s.", t.node.MemberName(c.Newest), c.places())
+	text := fmt.Sprintf(" Its newest data is on %s, in %s.", t.node.MemberName(c.Newest), c.places(c.Newest))
 	if silent := c.Hosts &^ c.Reporters; !silent.Empty() {
 		text += fmt.Sprintf(" That has not been confirmed by %s, which may have newer data.", events.List(t.node.MemberNames(silent)))
 	}
@@ -48,15 +48,18 @@ func (t *Tracker) locateLostWrites(c Change) string {
 	if c.Newest == model.NoNode {
 		return ""
 	}
-	return fmt.Sprintf(" Those writes were made on %s, in %s. If a resync has replaced them, look in .differing in disks.folder on the VM's hosts.",
-		t.node.MemberName(c.Newest), c.places())
+	text := fmt.Sprintf(" Those writes were made on %s, in %s.", t.node.MemberName(c.Newest), c.places(c.Newest))
+	for host := range c.Hosts.Without(c.Newest).All() {
+		text += fmt.Sprintf(" They may also be on %s, in %s.", t.node.MemberName(host), c.places(host))
+	}
+	return text + " If a resync has replaced them, look in .differing in disks.folder on the VM's hosts."
 }
 
-// places names the devices or the folder with the newest data.
-func (c *Change) places() string {
+// places names the devices or the folder with a host's copy.
+func (c *Change) places(host model.NodeID) string {
 	var places []string
 	for _, device := range c.Devices {
-		if c.hasNewest(device) {
+		if device.Host == host && !device.Former {
 			places = append(places, device.Path)
 		}
 	}

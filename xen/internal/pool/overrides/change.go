@@ -46,7 +46,8 @@ type Change struct {
 	Undone []string `json:"undone,omitempty"`
 
 	// These describe a dropped VM. Newest is the host with its newest data, or NoNode if the pool kept no copies. NameTaken says that
-	// another VM had its name when it was dropped. A VM that has lost writes in a restore has Newest and Devices too.
+	// another VM had its name when it was dropped. A VM that has lost writes in a restore has Newest and Devices too, and the
+	// Hosts whose copies may have those writes.
 	Hosts     model.NodeSet `json:"hosts,omitempty"`
 	Newest    model.NodeID  `json:"newest,omitempty"`
 	Devices   []Device      `json:"devices,omitempty"`

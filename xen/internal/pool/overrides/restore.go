@@ -81,7 +81,8 @@ func outdatedCopies(before, after pool.Config, reporter model.NodeID) model.Node
 }
 
 // addLostWrites adds to a VM's change the writes that some copies lack, and where they were. The restored host may not find them itself:
-// it does not recognize a device that is newer than its image, unless that has an identity.
+// it does not recognize a device that is newer than its image, unless that has an identity. The image may also have replaced them, so the
+// hosts of the other copies are noted too.
 func addLostWrites(changes []Change, void *pool.State, vm pool.Config, outdated model.NodeSet, reporter model.NodeID) []Change {
 	name := definitionOf(void, vm.VM).Name
 	if node.ProbeName.MatchString(name) {
@@ -94,7 +95,7 @@ func addLostWrites(changes []Change, void *pool.State, vm pool.Config, outdated 
 		}
 	}
 	data := describeDropped(void, vm, nil)
-	c.Newest, c.Devices = data.Newest, data.Devices
+	c.Hosts, c.Newest, c.Devices = data.Hosts&^outdated, data.Newest, data.Devices
 	return changes
 }
 

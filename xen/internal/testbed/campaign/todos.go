@@ -181,7 +181,8 @@ func (w *world) locatedWrites(s *v1.StatusResponse, v *vm) writes {
 	located := writes{}
 	for _, m := range w.machines {
 		pointsToIt := func(item *v1.ToDo) bool {
-			return item.Vm == v.name && todo.Is(item, todo.RolledBack) && strings.Contains(item.Text, "were made on "+m.name()+",")
+			namesIt := strings.Contains(item.Text, "were made on "+m.name()+",") || strings.Contains(item.Text, "may also be on "+m.name()+",")
+			return item.Vm == v.name && todo.Is(item, todo.RolledBack) && namesIt
 		}
 		if !slices.ContainsFunc(s.GetToDoItems(), pointsToIt) {
 			continue
