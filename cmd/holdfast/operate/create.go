@@ -122,7 +122,8 @@ func rebootCommand(t Terminal) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "reboot VM", Short: "Reboot a VM",
 		Long: `Asks the guest to reboot, and waits up to five minutes until it boots again. That needs Xen's PV drivers in the guest.
-A guest that does not react is left running. Pending changes of its configuration need stop and start instead.`,
+A guest that does not react is left running. Pending changes of its configuration need stop and start instead.
+If the guest is shutting down for a restart, revert or move, --hard only powers it off, and that operation boots it.`,
 		Args: names(1, "the name of one VM"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Reboot{Reboot: &v1.Reboot{Vm: args[0], Hard: hard}}})

@@ -106,7 +106,12 @@ func (w *world) effectOnGuest(op *operation) func() bool {
 			lacksSnapshot := op.keepsPresent() && w.snapshotOf(op) == nil
 			return !lacksSnapshot && (booted() || op.overlapped && w.configs[op.Vm].Off)
 		}
-	case "reboot", "fail_over", "fail_back":
+	case "reboot":
+		if op.request.GetReboot().GetHard() && op.Action == "power "+op.Vm+" off" { // the work that has asked it to shut down boots it
+			return func() bool { return first != nil && !first.asked.IsZero() && !first.alive() }
+		}
+		return booted
+	case "fail_over", "fail_back":
 		return booted
 	case "configure":
 		if change := op.request.GetConfigure(); change.Restart { // else see effectOnSettings
