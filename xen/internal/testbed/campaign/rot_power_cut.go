@@ -23,8 +23,8 @@ const (
 
 // rotAndCut does that to a host's copy, and waits for the outcome. late says that the other host returns after the guest may have booted.
 //
-// The good version must survive in any case. The guest may be given the bad one only at level ft, or while the other host is late. A
-// to-do must then name the file with the good one, which the guest writes back.
+// The good version must survive in any case. The guest may be given the bad one only at level ft, or while the other host is late
+// or does not recognize its device. A to-do must then name the file with the good one, which the guest writes back.
 func (w *world) rotAndCut(v *vm, m *machine, late bool) error {
 	w.finishCommands()
 	if err := w.awaitChecksums(v); err != nil {
@@ -39,7 +39,9 @@ func (w *world) rotAndCut(v *vm, m *machine, late bool) error {
 		return err
 	}
 	r := w.copyRots[len(w.copyRots)-1]
-	r.nearCut, r.mayReachGuest = true, late || c.Level == model.LevelFT
+	other := w.copyFiles(v, c.InSync.Without(m.number()))[0]
+	excused := late || c.Level == model.LevelFT
+	r.nearCut, r.mayReachGuest = true, excused || other.host.anonymous // whether it recognizes its device shows only later
 	defer func() { r.nearCut, r.mayReachGuest = false, false }()
 	w.mark(markRotNearPowerCut)
 
@@ -54,8 +56,31 @@ func (w *world) rotAndCut(v *vm, m *machine, late bool) error {
 		w.sleep(lateReturn)
 	}
 	w.heal()
+	if other.host.anonymous && !w.claimIfUnrecognized(v, other) && !excused {
+		if r.mayReachGuest = false; r.reachedGuest {
+			w.violate(RuleStale, "%s has read corrupt data in place of %v", v.name, r.write)
+		}
+	}
 	w.awaitVerdict(r)
 	return nil
+}
+
+// claimIfUnrecognized follows the to-do about a VM's device that has no identity, and reports whether there was one. Until then that copy
+// cannot be consulted, as if its host were late.
+func (w *world) claimIfUnrecognized(v *vm, f diskFile) (unrecognized bool) {
+	namesDevice := func(item *v1.ToDo) bool {
+		return todo.Is(item, todo.DeviceUnrecognized) && item.Vm == v.name && item.Member == f.host.name()
+	}
+	w.poll(stuckTime, func() bool {
+		settled := w.claim() != nil || w.asksAboutAnonymousDevice(f.host)
+		unrecognized = slices.ContainsFunc(w.status(f.host).GetToDoItems(), namesDevice)
+		return settled || unrecognized
+	})
+	if unrecognized {
+		args := []string{"claim", v.name, f.path, "--disk", firstDisk, "--on", f.host.name(), "--confirm", v.name}
+		w.begin(&command{at: f.host, args: args}, patience)()
+	}
+	return unrecognized
 }
 
 // awaitVerdict demands that the good version of a block survives the resync, and that a guest which got the bad one can have it back.
