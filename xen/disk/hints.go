@@ -204,6 +204,46 @@ func (c *Copy) findDoubts(s span) (doubts []Doubt, err error) {
 	return doubts, nil
 }
 
+// Doubts returns the doubtful blocks of an extent. It returns none if that cannot be read, which any use of the extent reports.
+func (c *Closed) Doubts(x uint32) (doubts []Doubt) {
+	if x >= c.head.Extents {
+		return nil
+	}
+	at := int64(x) * c.extent
+	size := min(c.extent, c.head.Size-at)
+	first, count := at/sums.Block, (size+sums.Block-1)/sums.Block
+	known, digests := make([]sums.Sum, count), make([]sums.Sum, count)
+	if c.sums.Read(first, known) != nil {
+		return nil
+	}
+	if c.Digests(first, digests) != nil {
+		clear(digests)
+	}
+	mayHaveHints := c.unreliable.Has(x)
+	for i := range known {
+		mayHaveHints = mayHaveHints || digests[i] != 0 && !belongsTo(digests[i], known[i])
+	}
+	if !mayHaveHints {
+		return nil
+	}
+	data := make([]byte, size)
+	if c.read(data, at) != nil {
+		return nil
+	}
+	for i := range known {
+		from := int64(i) * sums.Block
+		block := data[from:min(size, from+sums.Block)]
+		doubtful := contradictsHint(known[i], digests[i], block)
+		if c.unreliable.Has(x) { // the next opening turns these checksums into hints
+			doubtful = !matchesHint(cmp.Or(digests[i], known[i], unknownHint), block)
+		}
+		if doubtful {
+			doubts = append(doubts, Doubt{Version: Version{at + from, block}})
+		}
+	}
+	return doubts
+}
+
 // judge has the referee decide about the doubtful blocks of a span, and then drops their hints.
 func (c *Copy) judge(s span, referee Referee, forResync bool) error {
 	c.judging.take(s)

@@ -115,10 +115,7 @@ func (r *referee) judgeBatch(ctx context.Context, c *disk.Copy, doubts []disk.Do
 
 func (r *referee) ask(ctx context.Context, doubts []disk.Doubt) (*refereeView, *BlockReply, error) {
 	v := r.v
-	q := &BlockRequest{VM: v.env.ID}
-	for _, d := range doubts {
-		q.Doubts = append(q.Doubts, DoubtfulBlock{d.At / sums.Block, disk.Fingerprint(d.Data)})
-	}
+	q := &BlockRequest{VM: v.env.ID, Doubts: describeDoubts(doubts)}
 	for {
 		var view *refereeView
 		if err := v.node.Do(func() { view = v.refereeView(r.former) }); err != nil {
@@ -237,7 +234,7 @@ func looksDamaged(d disk.Doubt) bool {
 	return len(flipped) > 0 && flipped[0]/disk.Sector == flipped[len(flipped)-1]/disk.Sector
 }
 
-// answerDoubts answers another host's referee from the open copy, or from an old one. It is not for the loop.
+// answerDoubts answers another host's referee from the open copy, or from a closed one. It is not for the loop.
 func (v *Volume) answerDoubts(ctx context.Context, q *BlockRequest) (*BlockReply, error) {
 	if len(q.Doubts) > doubtsPerRequest {
 		return nil, errors.New("the request asks for too much at once")
@@ -249,7 +246,7 @@ func (v *Volume) answerDoubts(ctx context.Context, q *BlockRequest) (*BlockReply
 	}
 	var result <-chan error
 	if err := v.node.Do(func() {
-		if v.copy.open == nil && !v.env.Config().Hosts().Has(v.node.Self()) {
+		if v.copy.open == nil && (q.WhileOff || !v.env.Config().Hosts().Has(v.node.Self())) {
 			result = v.opener.withClosed(func(c *disk.Closed) error {
 				reply.fillVersions(c, q.Doubts)
 				return nil

@@ -71,6 +71,9 @@ func (v *Volume) TakeImage(ctx context.Context, spillLimit int64, atInstant func
 		err = errHalfWritten
 	case baseline != nil:
 		image.closed, err = v.openClosed(ctx, baseline)
+		if err == nil {
+			err = v.checkClosedDoubts(ctx, image.closed, &g)
+		}
 		cfg.Disk = image.closed
 	case open != nil:
 		cfg.Disk = copyReader{open}
@@ -78,7 +81,7 @@ func (v *Volume) TakeImage(ctx context.Context, spillLimit int64, atInstant func
 		err = errNotOpen
 	}
 	if err != nil {
-		return nil, err
+		return nil, errors.Join(err, image.closeDisks())
 	}
 	cfg.Room = v.store.space.Room
 	if free, err := device.Room(cfg.Folder); err == nil && spillLimit == 0 {

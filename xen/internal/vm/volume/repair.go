@@ -46,6 +46,8 @@ type BlockRequest struct {
 	Extents []uint32 `json:"extents,omitempty"`
 	// Doubts asks a host for its Versions of those blocks, where they differ.
 	Doubts []DoubtfulBlock `json:"doubts,omitempty"`
+	// WhileOff lets a home answer Doubts from its closed copy.
+	WhileOff bool `json:"whileOff,omitempty"`
 	// Former has an old copy that is about to be deleted. It asks a home to send it the Doubts about its Marked extents.
 	Former model.NodeID `json:"former,omitempty"`
 	Marked []uint32     `json:"marked,omitempty"`
