@@ -21,6 +21,8 @@ type BadBlock struct {
 	Digest sums.Sum `json:"digest,omitempty"`
 	// Shared says that a resync has met it, so the other copy may lack it too.
 	Shared bool `json:"-"`
+	// Written has a bit for each sector that was written since. A repair leaves those alone.
+	Written uint8 `json:"-"`
 }
 
 // Matches reports whether data is what belongs in the block, even if it comes from an outdated copy.
@@ -63,7 +65,7 @@ func (c *Copy) BadBlocks() (bad []BadBlock) {
 	holes := c.holes.within(span{0, math.MaxInt64})
 	for _, number := range slices.Sorted(maps.Keys(holes)) {
 		one := holes[number]
-		bad = append(bad, BadBlock{number, one.Sum, one.Digest, one.Shared})
+		bad = append(bad, BadBlock{number, one.Sum, one.Digest, one.Shared, one.Written})
 	}
 	return bad
 }

@@ -1,11 +1,16 @@
 package volume
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
 	"time"
 
 	"holdfast/xen/disk"
+	"holdfast/xen/disk/layout"
 	"holdfast/xen/internal/core/events"
 )
 
@@ -47,6 +52,34 @@ func (v *Volume) saveBeforeOverwrite(g *geometry, c *disk.Copy, at int64, size i
 		return err
 	}
 	return v.saveContradicted(g, versions)
+}
+
+// mayUndoWrite reports whether a repair could give the guest old data in place of an acknowledged write. An outdated copy or a snapshot
+// matches an outdated checksum too, so without another copy in sync only the kind of difference tells damage from a write.
+func (s *scrubber) mayUndoWrite(block disk.BadBlock, present disk.Version, replacement []byte) bool {
+	self := s.v.node.Self()
+	isAlone := s.inSync.Has(self) && (s.inSync & s.others).Empty()
+	if !isAlone || !s.geometry.isOutside(s.v.store.cfg.Folder, present.At) {
+		return false
+	}
+	repaired := slices.Clone(replacement)
+	for i := range len(repaired) / disk.Sector {
+		if block.Written>>i&1 != 0 {
+			copy(repaired[i*disk.Sector:][:disk.Sector], present.Data[i*disk.Sector:])
+		}
+	}
+	return !bytes.Equal(repaired, present.Data) && !looksDamaged(disk.Doubt{Version: present, Other: repaired})
+}
+
+// isOutside reports whether a byte of the copy is on a device outside the folder with its checksums, which an image can restore without it.
+func (g *geometry) isOutside(folder string, at int64) bool {
+	return slices.ContainsFunc(g.parts, func(p layout.Part) bool {
+		if at < p.At || at >= p.At+p.Size || p.Disk >= len(g.disks) {
+			return false
+		}
+		device := g.disks[p.Disk].Own
+		return device != "" && !strings.HasPrefix(device, filepath.Clean(folder)+"/")
+	})
 }
 
 // unlessUnsaved is for a copy that is in sync. Blocks that cannot be saved stay on its list of bad ones, from which the scrubber repairs

@@ -17,7 +17,7 @@ import (
 // Whatever reads a bad block puts it on the copy's list, with the checksum and digest of the data that belongs there. The scrubber then tries:
 //
 //  1. the mirror, if the other copy is in sync;
-//  2. every host with a copy or a snapshot of the VM, however old;
+//  2. every host with a copy or a snapshot of the VM, however old, unless mayUndoWrite forbids it;
 //  3. for a recovery copy, the stream, if the primary has other data there by now;
 //  4. the medium again.
 
@@ -132,7 +132,14 @@ func (s *scrubber) repairBlock(c *disk.Copy, block disk.BadBlock, data []byte) e
 	if !block.Matches(data) {
 		return nil
 	}
-	if err := s.v.saveBeforeOverwrite(&s.geometry, c, block.Number*sums.Block, len(data), data); err != nil {
+	versions, err := c.Contradicted(block.Number*sums.Block, len(data), data)
+	if err != nil {
+		return err
+	}
+	if len(versions) > 0 && s.mayUndoWrite(block, versions[0], data) {
+		return nil
+	}
+	if err := s.v.saveContradicted(&s.geometry, versions); err != nil {
 		return err
 	}
 	return c.Repair(block.Number, data)
