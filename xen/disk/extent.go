@@ -28,6 +28,9 @@ func (c *Copy) ReadExtent(x uint32) ([]byte, error) { return c.ReadExtentSince(x
 
 // ReadExtentSince is ReadExtent for KeepUntouched. It takes the state that the copy had when it was opened, or 0.
 func (c *Copy) ReadExtentSince(x uint32, state uint64) ([]byte, error) {
+	if err := c.recheckNeverSummed(c.blocksOf(x)); err != nil {
+		return nil, err
+	}
 	r, err := c.readJudged(x)
 	bad, ok := recordedDamage(err)
 	if !ok {

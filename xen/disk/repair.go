@@ -90,7 +90,7 @@ func (c *Copy) blockBuffer(number int64) []byte {
 func (c *Copy) Recheck(number int64) error {
 	s, data := span{number, number}, c.blockBuffer(number)
 	before, bad := c.holes.within(s)[number]
-	neverSummed := before == hole{Sum: untold, Unread: true}
+	neverSummed := before.isNeverSummed()
 	isIntact := func() bool {
 		return readMedium(c.data, data, number*sums.Block) == nil && (neverSummed || before.Sum != untold && sums.Of(data) == before.Sum)
 	}
@@ -110,6 +110,24 @@ func (c *Copy) Recheck(number int64) error {
 		return c.unlist(number, 0, nil)
 	}
 	return c.unlist(number, before.Sum, data)
+}
+
+// isNeverSummed reports whether the device could not read a block that had no checksum, and nothing has happened to it since.
+func (h hole) isNeverSummed() bool { return h == hole{Sum: untold, Unread: true} }
+
+// recheckNeverSummed precedes the copying of some blocks, because nothing can show later that such a block is intact. It stops at the first
+// that is still unreadable, because each failure takes seconds.
+func (c *Copy) recheckNeverSummed(s span) error {
+	holes := c.holes.within(s)
+	for _, number := range slices.Sorted(maps.Keys(holes)) {
+		if !holes[number].isNeverSummed() {
+			continue
+		}
+		if err := c.Recheck(number); err != nil || len(c.holes.within(span{number, number})) > 0 {
+			return err
+		}
+	}
+	return nil
 }
 
 // Repair writes data to a bad block if it Matches, and does nothing otherwise. Sectors that the guest has written since stay. The
