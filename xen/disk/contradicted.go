@@ -88,18 +88,38 @@ func changes(block Version, at int64, size int, replacement []byte) bool {
 	return !bytes.Equal(next, block.Data[from-block.At:to-block.At])
 }
 
-// ContradictedParts is Contradicted for the arguments of WriteParts.
-func (c *Copy) ContradictedParts(x uint32, parts model.Parts, data []byte) (versions []Version, err error) {
-	list, _, err := c.locate(x, parts)
-	if err != nil {
+// Doubtful is Contradicted for the blocks that contradict a voided checksum.
+func (c *Copy) Doubtful(at int64, size int, replacement []byte) (versions []Version, err error) {
+	if size = int(min(int64(size), c.head.Size-at)); size <= 0 {
+		return nil, nil
+	}
+	s, _, _ := c.span(at, size)
+	if err := c.see(s); err != nil {
 		return nil, err
 	}
-	for _, p := range list {
-		found, err := c.Contradicted(int64(p.sector)*Sector, p.size, data)
-		if err != nil {
-			return nil, err
-		}
-		versions, data = append(versions, found...), data[min(p.size, len(data)):]
+	if hinted, err := c.hasHints(s); err != nil || !hinted {
+		return nil, err
 	}
-	return versions, nil
+	doubts, err := c.findDoubts(s)
+	for _, d := range doubts {
+		if !device.IsBlank(d.Data) && changes(d.Version, at, size, replacement) {
+			versions = append(versions, d.Version)
+		}
+	}
+	return versions, err
+}
+
+// EachPart takes the arguments of WriteParts, and calls visit with the position and the new data of each part, until that fails.
+func (c *Copy) EachPart(x uint32, parts model.Parts, data []byte, visit func(at int64, size int, replacement []byte) error) error {
+	list, _, err := c.locate(x, parts)
+	if err != nil {
+		return err
+	}
+	for _, p := range list {
+		if err := visit(int64(p.sector)*Sector, p.size, data); err != nil {
+			return err
+		}
+		data = data[min(p.size, len(data)):]
+	}
+	return nil
 }

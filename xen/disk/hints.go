@@ -133,13 +133,23 @@ func (c *Copy) JudgeExtent(x uint32, referee Referee) error {
 	if x >= c.head.Extents {
 		return nil
 	}
-	known, digests, err := c.sums.readBoth(c.blocksOf(x))
+	if hinted, err := c.hasHints(c.blocksOf(x)); err != nil || !hinted {
+		return err
+	}
+	return c.judgeInSteps(c.blocksOf(x), referee)
+}
+
+func (c *Copy) hasHints(s span) (bool, error) {
+	known, digests, err := c.sums.readBoth(s)
+	if err != nil {
+		return false, err
+	}
 	for i := range known {
-		if err == nil && digests[i] != 0 && !belongsTo(digests[i], known[i]) {
-			return c.judgeInSteps(c.blocksOf(x), referee)
+		if digests[i] != 0 && !belongsTo(digests[i], known[i]) {
+			return true, nil
 		}
 	}
-	return err
+	return false, nil
 }
 
 // SetReferee must precede the first use of the copy by several goroutines.

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"holdfast/engine/model"
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/layout"
 	"holdfast/xen/internal/core/events"
@@ -29,17 +30,21 @@ var errUnsaved = errors.New("save the blocks that would be overwritten")
 
 // saveContradicted takes the result of disk.Copy.Contradicted. After an error, the blocks must not be overwritten. It is not for the loop.
 func (v *Volume) saveContradicted(g *geometry, versions []disk.Version) error {
+	return v.saveOverwritten(g, versions, corruptSuffix, events.BadBlocksSaved)
+}
+
+func (v *Volume) saveOverwritten(g *geometry, versions []disk.Version, suffix string, event *events.Kind) error {
 	if len(versions) == 0 {
 		return nil
 	}
-	where, path, err := v.saveWithoutToDo(g, versions, corruptSuffix)
+	where, path, err := v.saveWithoutToDo(g, versions, suffix)
 	if err != nil {
 		return fmt.Errorf("%w: %w", errUnsaved, err)
 	}
 	v.node.Soon(func() {
 		if time.Since(v.kept.saidCorruptAt) >= corruptEventInterval {
 			v.kept.saidCorruptAt = time.Now()
-			v.env.Say(events.BadBlocksSaved, where, path)
+			v.env.Say(event, where, path)
 		}
 	})
 	return nil
@@ -52,6 +57,28 @@ func (v *Volume) saveBeforeOverwrite(g *geometry, c *disk.Copy, at int64, size i
 		return err
 	}
 	return v.saveContradicted(g, versions)
+}
+
+// mayBeRestored reports whether the target of a resync may have come from an image without anybody noticing. Its host could have written
+// alone only with the consent of a quorum, so a voter would remember that. Once all voters are heard, none does.
+func (v *Volume) mayBeRestored(proof *model.Proof) bool {
+	heard, _ := v.node.Reach()
+	absent := v.node.Voters() &^ heard.With(v.node.Self())
+	return proof != nil && !proof.InSync && !absent.Empty()
+}
+
+// saveWithDoubtful is saveBeforeOverwrite for such a target. On a device that the image did not include, a block that looks like an
+// interrupted write may be the only version of a later one.
+func (v *Volume) saveWithDoubtful(g *geometry, c *disk.Copy, at int64, size int, replacement []byte) error {
+	if err := v.saveBeforeOverwrite(g, c, at, size, replacement); err != nil {
+		return err
+	}
+	versions, err := c.Doubtful(at, size, replacement)
+	if err != nil {
+		return err
+	}
+	versions = slices.DeleteFunc(versions, func(block disk.Version) bool { return !g.isOutside(v.store.cfg.Folder, block.At) })
+	return v.saveOverwritten(g, versions, interruptedSuffix, events.DoubtOverwritten)
 }
 
 // mayUndoWrite reports whether a repair could give the guest old data in place of an acknowledged write. An outdated copy or a snapshot

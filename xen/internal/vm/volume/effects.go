@@ -1,7 +1,6 @@
 package volume
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -261,20 +260,24 @@ func (v *Volume) writeExtent(e *model.Effect) {
 	data := v.payloads.fromPeer.Take(e.Session, uint64(e.Seq))
 	size, permit := int64(v.head.ExtentSectors)*disk.Sector, v.overwritePermit(e)
 	g, state := v.geometry, v.targetState(e.Proof)
+	save := v.saveBeforeOverwrite
+	if v.mayBeRestored(e.Proof) {
+		save = v.saveWithDoubtful
+	}
 	overwrite := func(c *disk.Copy) error {
 		if !unsure {
 			data.Bytes = c.KeepUntouched(extent, data.Bytes, state)
 			v.saveUnproven(&g, c.Unproven(extent, data.Bytes))
 		}
-		if err := v.saveBeforeOverwrite(&g, c, int64(extent)*size, int(size), data.Bytes); err != nil {
+		if err := save(&g, c, int64(extent)*size, int(size), data.Bytes); err != nil {
 			return err
 		}
 		return overwriteExtent(permit, c, extent, data, unsure)
 	}
 	if parts := slices.Clone(e.Data); len(parts) > 0 {
 		overwrite = func(c *disk.Copy) error {
-			versions, err := c.ContradictedParts(extent, parts, data.Bytes)
-			if err = cmp.Or(err, v.saveContradicted(&g, versions)); err != nil {
+			savePart := func(at int64, size int, replacement []byte) error { return save(&g, c, at, size, replacement) }
+			if err := c.EachPart(extent, parts, data.Bytes, savePart); err != nil {
 				return err
 			}
 			return overwriteParts(permit, c, extent, parts, data.Bytes)
