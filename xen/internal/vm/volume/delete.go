@@ -99,7 +99,7 @@ func (s *Store) DeleteFormer(permit mirror.Permit, vm string, disks *hypervisor.
 	err = s.deleteReleased(permit, vm, files)
 	folders, failure := s.foldersOf(vm)
 	devices = slices.DeleteFunc(devices, func(device string) bool { return slices.Contains(folders, filepath.Dir(device)) })
-	return slices.DeleteFunc(append(folders, devices...), s.inUse), errors.Join(err, failure)
+	return slices.DeleteFunc(slices.Concat(folders, devices, s.savedVersions(vm)), s.inUse), errors.Join(err, failure)
 }
 
 // inUse reports whether a VM has a disk on a device, or a disk or its copy in a folder, which so must not look like a leftover.

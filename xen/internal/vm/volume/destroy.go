@@ -3,6 +3,7 @@ package volume
 import (
 	"context"
 	"errors"
+	"path/filepath"
 
 	"holdfast/engine/mirror"
 	"holdfast/engine/model"
@@ -97,6 +98,9 @@ func (s *Store) Purge(ctx context.Context, permit mirror.Permit, vm string) erro
 			err = errors.Join(err, imported.Remove(s.claims))
 		}
 		err = errors.Join(err, s.claims.Purge(folder))
+	}
+	for _, path := range s.savedVersions(vm) {
+		err = errors.Join(err, s.claims.AccessBelow(filepath.Dir(path)).Remove(path))
 	}
 	return errors.Join(err, devicesOf(place).Remove(place.Promises), devicesOf(place).Remove(s.baselinePath(vm)))
 }

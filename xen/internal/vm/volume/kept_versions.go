@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"time"
 
 	"holdfast/xen/internal/core/node"
@@ -13,8 +14,22 @@ import (
 // keptInterval is how often disputedFolder is listed, because only an operator deletes its files.
 const keptInterval = 10 * time.Second
 
-// versionName matches the names from versionPath, and captures the VM. It leaves out those with a suffix.
-var versionName = regexp.MustCompile(`^(.+)-[^-]+-\d+-[0-9a-f]{8}$`)
+// versionName matches the names in disputedFolder, and captures the VM and the suffix of a file that needs no operator.
+var versionName = regexp.MustCompile(`^(.+)-[^-]+-\d+-[0-9a-f]{8}(\.[a-z.]+)?$`)
+
+// savedVersions returns the files in disputedFolder that have a VM's name. It must not be called in the loop.
+func (s *Store) savedVersions(vm string) (paths []string) {
+	folder := filepath.Join(s.cfg.Folder, disputedFolder)
+	entries, _ := os.ReadDir(folder) // most hosts have no such folder
+	for _, entry := range entries {
+		if match := versionName.FindStringSubmatch(entry.Name()); match != nil && match[1] == url.PathEscape(vm) {
+			paths = append(paths, filepath.Join(folder, entry.Name()))
+		}
+	}
+	return paths
+}
+
+func needsNoOperator(path string) bool { return versionName.FindStringSubmatch(path)[2] != "" }
 
 // keptVersions belongs to the loop.
 type keptVersions struct {
@@ -51,14 +66,7 @@ func (v *Volume) pollKeptVersions() {
 		v.kept.unsaved = nil
 	}
 	v.monitor.AddOnce("kept versions", func() {
-		folder := filepath.Join(v.store.cfg.Folder, disputedFolder)
-		entries, _ := os.ReadDir(folder) // most hosts have no such folder
-		var paths []string
-		for _, entry := range entries {
-			if match := versionName.FindStringSubmatch(entry.Name()); match != nil && match[1] == url.PathEscape(v.env.Name) {
-				paths = append(paths, filepath.Join(folder, entry.Name()))
-			}
-		}
+		paths := slices.DeleteFunc(v.store.savedVersions(v.env.Name), needsNoOperator)
 		v.node.Post(func() { v.kept.paths = paths })
 	})
 }
