@@ -90,7 +90,7 @@ func testOnlyCopyFromOldImage(t *testing.T) {
 
 	g.A.PowerOn()
 	restored.Start()
-	awaitEvent(t, g.A, "The only in-sync copy of db, on b, may be out of date")
+	awaitEvent(t, g.A, "The copy of db on b is out of date: the copy on a has newer writes")
 	hearsAll(g.A)
 	out, _, _ := holdfast(t, g.A.Socket, "status")
 	require.Contains(t, out, "db is not running.")
