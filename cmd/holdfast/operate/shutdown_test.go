@@ -137,34 +137,15 @@ func TestStartAfterAStopThatAnEarlierDaemonBegan(t *testing.T) {
 	}
 }
 
-// TestStartWaitsForASilentHostWithAGuest: a start on the other host would end that guest too.
-func TestStartWaitsForASilentHostWithAGuest(t *testing.T) {
-	silence := func(t *testing.T) *diskGuest {
+func TestStartWaitsForAGuestWhoseDaemonRestarts(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
 		g := newDiskGuest(t, daemontest.Start(t), "ha")
 		g.stopSlowGuest()
 		g.A.Stop()
-		require.Contains(t, isRefused(t, g.B, "start", "db"), "holdfast stop db --timeout 0")
-		time.Sleep(2 * time.Minute)
-		require.Contains(t, isRefused(t, g.W, "start", "db", "--dry-run"), "db was still shutting down")
-		return g
-	}
-	daemontest.RunVirtual(t, "it returns", func(t *testing.T) {
-		g := silence(t)
 		g.A.Host.Fail(guests.Ending, 3)
 		g.A.Start()
 		succeeds(t, g.B, "start", "db", "--when-ready")
 		require.NotContains(t, succeeds(t, g.A, "events"), "was powered off")
-	})
-	daemontest.RunVirtual(t, "the operator gives the guest up", func(t *testing.T) {
-		g := silence(t)
-		succeeds(t, g.B, "stop", "db", "--timeout", "0")
-		require.Contains(t, succeeds(t, g.B, "start", "db"), "db runs on b")
-	})
-	daemontest.RunVirtual(t, "the guest had ended", func(t *testing.T) {
-		g := newDiskGuest(t, daemontest.Start(t), "ha")
-		succeeds(t, g.B, "stop", "db")
-		g.A.PowerOff()
-		require.Contains(t, succeeds(t, g.B, "start", "db"), "db runs on b")
 	})
 }
 

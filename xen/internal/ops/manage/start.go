@@ -11,7 +11,6 @@ import (
 	"holdfast/xen/internal/base/refusal"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/pool/activity"
-	"holdfast/xen/internal/vm/guest"
 )
 
 // powerCommands switch VMs on and off.
@@ -58,9 +57,6 @@ func (m *powerCommands) planStart(r request) (*plan, error) {
 	if !c.Off {
 		return p, nil // the engine says so
 	}
-	if err := m.checkNoSilentGuest(&c, m.heard()); err != nil {
-		return nil, err
-	}
 	if r.DryRun || r.NoWait { // inspect has had the copies checked
 		if err := m.checkStart(&c); err != nil {
 			return nil, err
@@ -71,15 +67,9 @@ func (m *powerCommands) planStart(r request) (*plan, error) {
 		if err := m.awaitShutdown(ctx, &c); err != nil {
 			return err
 		}
-		answers := m.cfg.Inventory.AskHomes(ctx, &c, homes&model.Nodes(c.Primary), false)
-		var answered model.NodeSet
-		for host := range answers {
-			answered = answered.With(host)
-		}
 		m.awaitChecks(ctx, &c, homes)
 		refusal, err := inLoop(m.node, func() error { // the checks may have taken long
-			busy := refusalOf(m.cfg.Activity.Check(activity.Request{Command: "start", VM: c.VM}))
-			return cmp.Or(busy, m.checkNoSilentGuest(&c, answered), m.checkStart(&c))
+			return cmp.Or(refusalOf(m.cfg.Activity.Check(activity.Request{Command: "start", VM: c.VM})), m.checkStart(&c))
 		})
 		return cmp.Or(err, refusal)
 	}
@@ -96,21 +86,6 @@ func (m *core) checkStart(c *pool.Config) error {
 		return refuseAs(refusal.DiskChanged, m.cfg.Status.DescribeChangedDisk(c, hosts), api.Command("keep-copy", m.node.VMName(c.VM), "--on")+" HOST")
 	}
 	return nil
-}
-
-// checkNoSilentGuest refuses a start that would let the other home replace a guest which may still be shutting down, unless the stop
-// has allowed that guest no time. Without such a home, the VM waits for its host, where the engine waits for the guest.
-func (m *core) checkNoSilentGuest(c *pool.Config, answering model.NodeSet) error {
-	var stop guest.ShutdownTime
-	m.node.Read(guest.ShutdownTimeKey(c.VM), &stop)
-	mayPowerOff := stop.Seconds != nil && *stop.Seconds == 0
-	canFailOver := !c.InSync.Without(c.Primary).Empty()
-	if answering.Has(c.Primary) || !m.cfg.Inventory.LastSeenShuttingDown(c) || !canFailOver || mayPowerOff {
-		return nil
-	}
-	const text = "%s was still shutting down when %s stopped answering. Wait until %[2]s is back, or let the guest be powered off, as in a power cut."
-	vm := m.node.VMName(c.VM)
-	return refuse(model.CodeBusy, fmt.Sprintf(text, vm, m.node.MemberName(c.Primary)), api.Command("stop", vm, "--timeout", "0"))
 }
 
 func (m *core) checkNoUnmanagedDomain(c *pool.Config) error {
