@@ -85,7 +85,8 @@ func (w *world) claimIfUnrecognized(v *vm, f diskFile) (unrecognized bool) {
 
 // awaitVerdict demands that the good version of a block survives the resync, and that a guest which got the bad one can have it back.
 func (w *world) awaitVerdict(r *copyRot) {
-	if !w.poll(stuckTime, func() bool { return w.claim() != nil || w.asksAboutAnonymousDevice(r.host) }) {
+	settled := func() bool { return w.claim() != nil || slices.ContainsFunc(w.machines, w.asksAboutAnonymousDevice) }
+	if !w.poll(stuckTime, settled) {
 		w.violate(RuleStuck, "the pool is not redundant after a power cut near the rot of %v", r.write)
 		return
 	}
