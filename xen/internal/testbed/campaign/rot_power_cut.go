@@ -85,7 +85,9 @@ func (w *world) claimIfUnrecognized(v *vm, f diskFile) (unrecognized bool) {
 
 // awaitVerdict demands that the good version of a block survives the resync, and that a guest which got the bad one can have it back.
 func (w *world) awaitVerdict(r *copyRot) {
-	settled := func() bool { return w.claim() != nil || slices.ContainsFunc(w.machines, w.asksAboutAnonymousDevice) }
+	settled := func() bool {
+		return w.claim() != nil || w.asksAboutAnonymousDevice(r.host) || w.waitsOnlyForAnotherVM(r)
+	}
 	if !w.poll(stuckTime, settled) {
 		w.violate(RuleStuck, "the pool is not redundant after a power cut near the rot of %v", r.write)
 		return
@@ -95,6 +97,15 @@ func (w *world) awaitVerdict(r *copyRot) {
 	if r.reachedGuest { // otherwise it is like any other rot from now on
 		w.awaitWriteBack(r)
 	}
+}
+
+// waitsOnlyForAnotherVM reports whether the VM with the rot is redundant, while another one waits for keep-copy. Rot on a stopped VM's
+// block device looks like a change from dom0.
+func (w *world) waitsOnlyForAnotherVM(r *copyRot) bool {
+	s := w.status(r.host)
+	isRedundant := func(v *v1.VM) bool { return v.Name == r.of.name && v.State == v1.VM_REDUNDANT }
+	isAboutAnother := func(item *v1.ToDo) bool { return todo.Is(item, todo.DiskChanged) && item.Vm != r.of.name }
+	return slices.ContainsFunc(s.GetVms(), isRedundant) && slices.ContainsFunc(s.GetToDoItems(), isAboutAnother)
 }
 
 // awaitWriteBack demands a to-do about the good version of a block that a guest has got wrong, and has the guest write it back.
