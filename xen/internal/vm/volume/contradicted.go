@@ -30,10 +30,11 @@ var errUnsaved = errors.New("save the blocks that would be overwritten")
 
 // saveContradicted takes the result of disk.Copy.Contradicted. After an error, the blocks must not be overwritten. It is not for the loop.
 func (v *Volume) saveContradicted(g *geometry, versions []disk.Version) error {
-	return v.saveOverwritten(g, versions, corruptSuffix, events.BadBlocksSaved)
+	return v.saveOverwritten(g, versions, corruptSuffix, events.BadBlocksSaved, &v.kept.saidCorruptAt)
 }
 
-func (v *Volume) saveOverwritten(g *geometry, versions []disk.Version, suffix string, event *events.Kind) error {
+// saveOverwritten saves versions, and reports that with an event. The loop keeps the time of the last such event in saidAt.
+func (v *Volume) saveOverwritten(g *geometry, versions []disk.Version, suffix string, event *events.Kind, saidAt *time.Time) error {
 	if len(versions) == 0 {
 		return nil
 	}
@@ -42,8 +43,8 @@ func (v *Volume) saveOverwritten(g *geometry, versions []disk.Version, suffix st
 		return fmt.Errorf("%w: %w", errUnsaved, err)
 	}
 	v.node.Soon(func() {
-		if time.Since(v.kept.saidCorruptAt) >= corruptEventInterval {
-			v.kept.saidCorruptAt = time.Now()
+		if time.Since(*saidAt) >= corruptEventInterval {
+			*saidAt = time.Now()
 			v.env.Say(event, where, path)
 		}
 	})
@@ -60,11 +61,16 @@ func (v *Volume) saveBeforeOverwrite(g *geometry, c *disk.Copy, at int64, size i
 }
 
 // mayBeRestored reports whether the target of a resync may have come from an image without anybody noticing. Its host could have written
-// alone only with the consent of a quorum, so a voter would remember that. Once all voters are heard, none does.
+// alone only with the consent of a quorum, so a voter would remember that. One that returns during the resync may be that voter,
+// so the doubt lasts until the copy is in sync.
 func (v *Volume) mayBeRestored(proof *model.Proof) bool {
-	heard, _ := v.node.Reach()
-	absent := v.node.Voters() &^ heard.With(v.node.Self())
-	return proof != nil && !proof.InSync && !absent.Empty()
+	if proof == nil || proof.InSync {
+		return false
+	}
+	if heard, _ := v.node.Reach(); !(v.node.Voters() &^ heard).Empty() {
+		v.kept.missedVoter = true
+	}
+	return v.kept.missedVoter
 }
 
 // saveWithDoubtful is saveBeforeOverwrite for such a target. On a device that the image did not include, a block that looks like an
@@ -78,7 +84,7 @@ func (v *Volume) saveWithDoubtful(g *geometry, c *disk.Copy, at int64, size int,
 		return err
 	}
 	versions = slices.DeleteFunc(versions, func(block disk.Version) bool { return !g.isOutside(v.store.cfg.Folder, block.At) })
-	return v.saveOverwritten(g, versions, interruptedSuffix, events.DoubtOverwritten)
+	return v.saveOverwritten(g, versions, interruptedSuffix, events.DoubtOverwritten, &v.kept.saidDoubtfulAt)
 }
 
 // mayUndoWrite reports whether a repair could give the guest old data in place of an acknowledged write. An outdated copy or a snapshot

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -99,7 +100,11 @@ func (s *Store) DeleteFormer(permit mirror.Permit, vm string, disks *hypervisor.
 	err = s.deleteReleased(permit, vm, files)
 	folders, failure := s.foldersOf(vm)
 	devices = slices.DeleteFunc(devices, func(device string) bool { return slices.Contains(folders, filepath.Dir(device)) })
-	return slices.DeleteFunc(slices.Concat(folders, devices, s.savedVersions(vm)), s.inUse), errors.Join(err, failure)
+	saved := s.savedVersions(vm)
+	if len(saved) > 1 {
+		saved = []string{fmt.Sprintf("%d files of %s in %s", len(saved), vm, filepath.Dir(saved[0]))}
+	}
+	return slices.DeleteFunc(slices.Concat(folders, devices, saved), s.inUse), errors.Join(err, failure)
 }
 
 // inUse reports whether a VM has a disk on a device, or a disk or its copy in a folder, which so must not look like a leftover.

@@ -36,8 +36,10 @@ type keptVersions struct {
 	paths    []string
 	listedAt time.Time
 
-	unsaved       error // why a repair or a resync waits to save versions, or nil
-	saidCorruptAt time.Time
+	unsaved     error // why a repair or a resync waits to save versions, or nil
+	missedVoter bool  // see mayBeRestored
+
+	saidCorruptAt, saidDoubtfulAt time.Time
 }
 
 // KeptVersions returns the files with versions of the VM's blocks that an operator has to look at.
@@ -63,7 +65,7 @@ func (v *Volume) pollKeptVersions() {
 	}
 	v.kept.listedAt = time.Now()
 	if !v.needsOverwrite() {
-		v.kept.unsaved = nil
+		v.kept.unsaved, v.kept.missedVoter = nil, false
 	}
 	v.monitor.AddOnce("kept versions", func() {
 		paths := slices.DeleteFunc(v.store.savedVersions(v.env.Name), needsNoOperator)
