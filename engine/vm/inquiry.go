@@ -3,6 +3,7 @@ package vm
 import (
 	"holdfast/engine/mirror"
 	"holdfast/engine/model"
+	"holdfast/engine/planted"
 	"holdfast/engine/pool"
 )
 
@@ -99,7 +100,7 @@ func (in *inquiry) recordOf(host model.NodeID) *model.CopyRecord {
 func (v *VM) hostsToAsk() model.NodeSet {
 	own := v.disk.record.own
 	neverRan := v.cfg.Cause == pool.KindCreate
-	if v.inquiry.over || neverRan || own == nil || len(own.History) == 0 || !v.disk.truth() {
+	if v.inquiry.over || neverRan || own == nil || len(own.History) == 0 || !v.disk.truth() || planted.On(planted.ImageTrusted) {
 		return 0
 	}
 	hosts := model.NodeSet(0).With(v.cfg.Recovery)
