@@ -94,6 +94,7 @@
 //   - A guest that hangs on an unreadable block, or on a device without an identity that is not recognized, cannot shut down. So stop
 //     and start may keep waiting if to-dos report both.
 //   - After an incident with a power cut, a device without an identity may need an operator, as after any other power cut.
+//     The scrub need not repair a recovery copy on such a device while a to-do says that it is not recognized.
 //   - No traffic is redirected through a remote host, which has no replication link.
 //   - A block rots only if another host has it intact, and only after the pool has had 5 s at rest to make checksums. Wrong data is
 //     taken back only if it loses its checksum while no other copy in sync has the block, because nothing can reveal it then. The guest

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"holdfast/engine/model"
+	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/internal/core/todo"
 )
 
@@ -255,7 +256,10 @@ func (w *world) missedByScrub() string {
 	for _, v := range w.listedVMs() {
 		c := w.configs[v.name]
 		if v.running() != nil {
-			files = append(files, w.copyFiles(v, c.InSync.With(c.Recovery))...)
+			files = append(files, w.copyFiles(v, c.InSync)...)
+			if !w.awaitsClaimOfRecoveryCopy(v) {
+				files = append(files, w.copyFiles(v, model.NodeSet(0).With(c.Recovery))...)
+			}
 		}
 		for _, s := range w.snapshotsNamed(v.name, "") {
 			if w.isListed(s) {
@@ -267,4 +271,16 @@ func (w *world) missedByScrub() string {
 		return fmt.Sprintf("the scrub has not repaired %s", files[i].path)
 	}
 	return ""
+}
+
+// awaitsClaimOfRecoveryCopy reports whether a VM's recovery copy is on a device without an identity, which a to-do says is not recognized.
+// It may be somebody else's disk, so the scrub must not write to it.
+func (w *world) awaitsClaimOfRecoveryCopy(v *vm) bool {
+	return slices.ContainsFunc(w.machines, func(m *machine) bool {
+		namesDevice := func(item *v1.ToDo) bool {
+			return todo.Is(item, todo.DeviceUnrecognized) && item.Vm == v.name && item.Member == m.name()
+		}
+		hasCopy := w.belongs(m) && m.number() == w.configs[v.name].Recovery
+		return hasCopy && m.anonymous && slices.ContainsFunc(w.status(m).GetToDoItems(), namesDevice)
+	})
 }
