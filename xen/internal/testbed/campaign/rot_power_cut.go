@@ -104,7 +104,10 @@ func (w *world) awaitVerdict(r *copyRot) {
 func (w *world) waitsOnlyForAnotherVM(r *copyRot) bool {
 	s := w.status(r.host)
 	isRedundant := func(v *v1.VM) bool { return v.Name == r.of.name && v.State == v1.VM_REDUNDANT }
-	isAboutAnother := func(item *v1.ToDo) bool { return todo.Is(item, todo.DiskChanged) && item.Vm != r.of.name }
+	isAboutAnother := func(item *v1.ToDo) bool {
+		explains := func(other *copyRot) bool { return other.of.name == item.Vm && other.host.name() == item.Member }
+		return todo.Is(item, todo.DiskChanged) && item.Vm != r.of.name && slices.ContainsFunc(w.copyRots, explains)
+	}
 	return slices.ContainsFunc(s.GetVms(), isRedundant) && slices.ContainsFunc(s.GetToDoItems(), isAboutAnother)
 }
 
