@@ -404,33 +404,3 @@ func TestLargeDamageNearPowerCut(t *testing.T) {
 		requireSaved(v)
 	})
 }
-
-// b stays off for so long that d takes its place, and its copy with the good block is deleted when it returns.
-func TestOldCopyOffersItsVersionsOfDoubtfulBlocks(t *testing.T) {
-	for name, stopped := range map[string]bool{"while the guest runs": false, "while the VM is off": true} {
-		daemontest.RunVirtual(t, name, func(t *testing.T) {
-			v := newCutVM(t, "ha")
-			v.Join("d")
-			v.write(v.A, "db", 0, blockBytes)
-			require.NoError(t, dialDisk(t, v.A).Flush())
-			v.cut(v.A, v.B)
-			v.rot()
-			v.A.PowerOn()
-			time.Sleep(6 * time.Minute)
-			v.awaitRunning()
-			if stopped {
-				order(t, v.A, &v1.DoRequest{Order: &v1.DoRequest_Stop{Stop: &v1.AboutVM{Vm: "db"}}})
-				time.Sleep(time.Minute) // the homes close their copies
-			}
-			v.B.PowerOn()
-			v.eventually("the old copy is deleted", func() bool {
-				_, err := os.Stat(v.b)
-				return errors.Is(err, fs.ErrNotExist)
-			})
-			if stopped {
-				order(t, v.A, &v1.DoRequest{Order: &v1.DoRequest_Start{Start: &v1.AboutVM{Vm: "db"}}})
-			}
-			v.requireToDo()
-		})
-	}
-}

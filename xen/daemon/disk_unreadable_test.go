@@ -34,6 +34,14 @@ func (w *worn) Open(path string, size int64) (device.Device, error) {
 	return d, err
 }
 
+func (w *worn) Create(path string, size int64) (device.Device, error) {
+	d, err := w.Opener.Create(path, size)
+	if err == nil && path == w.path {
+		d = wornData{d, w}
+	}
+	return d, err
+}
+
 func (d wornData) ReadAt(b []byte, at int64) (int, error) {
 	if bad := d.worn.spoilt.Load(); bad != 0 && at <= bad && bad < at+int64(len(b)) {
 		return 0, unix.EIO

@@ -173,3 +173,31 @@ func (c *Closed) Unchanged() bool {
 
 // Close closes the disks.
 func (c *Closed) Close() error { return errors.Join(c.data.Close(), c.sums.Close()) }
+
+// PeekBlock is like Copy.PeekBlocks for one block. It returns nil if that is bad or does not exist.
+func (c *Closed) PeekBlock(number int64) ([]byte, error) {
+	if number < 0 || number > (c.head.Size-1)/sums.Block {
+		return nil, nil
+	}
+	data := make([]byte, min(sums.Block, c.head.Size-number*sums.Block))
+	switch _, err := c.ReadAt(data, number*sums.Block); {
+	case err == nil:
+		return data, nil
+	case errors.Is(err, ErrWrong), c.hasBadSector(number):
+		return nil, nil
+	default:
+		return nil, err
+	}
+}
+
+// hasBadSector reports whether a block fails between two reads of another one that succeed, so that the device as a whole works.
+func (c *Closed) hasBadSector(number int64) bool {
+	reads := func(block int64) bool {
+		part := make([]byte, min(sums.Block, c.head.Size-block*sums.Block))
+		device.Evict(c.data, block*sums.Block, int64(len(part)))
+		_, err := c.data.ReadAt(part, block*sums.Block)
+		return err == nil
+	}
+	other := readable(c.data, c.head.Size, span{number, number}, reads)
+	return other >= 0 && !reads(number) && reads(other)
+}

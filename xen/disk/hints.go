@@ -3,6 +3,7 @@ package disk
 import (
 	"cmp"
 	"errors"
+	"io/fs"
 	"maps"
 	"slices"
 
@@ -226,8 +227,8 @@ func (c *Closed) Doubts(x uint32) (doubts []Doubt, err error) {
 	if err := c.sums.Read(first, known); err != nil {
 		return nil, err
 	}
-	if c.Digests(first, digests) != nil {
-		clear(digests)
+	if err := c.Digests(first, digests); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
 	}
 	mayHaveHints := c.unreliable.Has(x)
 	for i := range known {
@@ -347,9 +348,9 @@ func (c *Copy) dropHints(s span) error {
 // Fingerprint returns a hash of a block. Unlike a CRC, it also tells apart the versions of a block that ends in its own.
 func Fingerprint(block []byte) uint64 { return xxhash.Sum64(block) }
 
-// PeekBlocks returns blocks by their numbers, for another copy's referee. It leaves out those that are bad or do not exist. That is no use
-// of the blocks.
-func (c *Copy) PeekBlocks(numbers []int64) map[int64][]byte {
+// PeekBlocks returns blocks by their numbers, for another copy's referee. It leaves out those that are bad or do not exist, and fails
+// if the device as a whole does. That is no use of the blocks.
+func (c *Copy) PeekBlocks(numbers []int64) (map[int64][]byte, error) {
 	found, lastBlock := map[int64][]byte{}, (c.head.Size-1)/sums.Block
 	var nearby map[int64][]byte // one read serves a block and those that follow it
 	covered := span{0, -1}
@@ -362,11 +363,27 @@ func (c *Copy) PeekBlocks(numbers []int64) map[int64][]byte {
 			nearby, _ = c.readIntact(covered)
 		}
 		if nearby == nil { // a block among them cannot be read
-			alone, _ := c.readIntact(span{number, number})
+			alone, err := c.peekAlone(number)
+			if err != nil {
+				return nil, err
+			}
 			maps.Copy(found, alone)
 		} else if data := nearby[number]; data != nil {
 			found[number] = data
 		}
 	}
-	return found
+	return found, nil
+}
+
+// peekAlone is readIntact for one block. It takes the block for bad only if the device can read others.
+func (c *Copy) peekAlone(number int64) (map[int64][]byte, error) {
+	s := span{number, number}
+	blocks, err := c.readIntact(s)
+	if !errors.Is(err, errUnread) {
+		return blocks, err
+	}
+	if probed, failure := c.probe(s); !probed || failure != nil {
+		return nil, errors.Join(err, failure)
+	}
+	return c.readIntact(s)
 }

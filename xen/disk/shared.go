@@ -128,7 +128,7 @@ func (c *Copy) readOrZero(block int64) ([]byte, error) {
 		return data, nil
 	}
 	reads := func(other int64) bool { return readMedium(c.data, c.blockBuffer(other), other*sums.Block) == nil }
-	if c.readable(span{block, block}, reads) < 0 {
+	if readable(c.data, c.head.Size, span{block, block}, reads) < 0 {
 		return nil, fmt.Errorf("%w: %w", errUnread, err)
 	}
 	if readMedium(c.data, data, at) == nil {

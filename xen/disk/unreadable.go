@@ -98,7 +98,7 @@ func (c *Copy) probe(s span) (bool, error) {
 		}
 	}
 	if read < 0 { // perhaps all of it is lost
-		read = c.readable(s, func(block int64) bool { return reads(block, 1) })
+		read = readable(c.data, c.head.Size, s, func(block int64) bool { return reads(block, 1) })
 	}
 	if read < 0 || !reads(read, 1) {
 		return false, nil
@@ -120,9 +120,9 @@ func (c *Copy) probe(s span) (bool, error) {
 }
 
 // readable looks for a block that the same disk can read, farther and farther from some that it cannot. It returns -1 if there is none.
-func (c *Copy) readable(s span, reads func(block int64) bool) int64 {
-	begin, end := piece(c.data, s.first*sums.Block)
-	first, last := begin/sums.Block, (min(end, c.head.Size)-1)/sums.Block // a device may be larger than its disk
+func readable(data device.Device, size int64, s span, reads func(block int64) bool) int64 {
+	begin, end := piece(data, s.first*sums.Block)
+	first, last := begin/sums.Block, (min(end, size)-1)/sums.Block // a device may be larger than its disk
 	for away := s.last - s.first + 1; s.first-away >= first || s.last+away <= last; away *= 4 {
 		for _, block := range []int64{s.first - away, s.last + away} {
 			if first <= block && block <= last && reads(block) {

@@ -27,6 +27,11 @@ func (w *view) addOldCopies(s *v1.StatusResponse) (items []todo.Item) {
 					s.Vms[i].Note = cmp.Or(s.Vms[i].Note, fmt.Sprintf("the old copy on %s is kept until an upgrade, because %s", host, why))
 				}
 			}
+			if why := whyUncompared(&old); why != "" {
+				text := fmt.Sprintf("%s keeps its old copy of %s, because %s. Repair that, or give the old copy up: %s",
+					host, vm, why, api.Command("discard-copy", vm, "--on", host))
+				items = append(items, todo.OldCopyUncompared.Item(vm, host, text))
+			}
 			if !old.Whole || !w.quorum || !w.heard.Has(id) || w.hasCurrentCopy(&c) {
 				continue
 			}
@@ -53,22 +58,23 @@ func (r *Reporter) handOverObstacles(host model.NodeID, heard model.NodeSet) (it
 	add := func(format string, args ...any) {
 		items = append(items, todo.CannotLeave.Item("", name, name+" cannot leave while "+fmt.Sprintf(format, args...)))
 	}
-	addCopy := func(c *pool.Config, successors model.NodeSet, giveUpCommand string) {
+	addCopy := func(c *pool.Config, why, giveUpCommand string) {
 		vm := n.VMName(c.VM)
 		giveUp := api.Command(giveUpCommand, vm, "--on", name)
 		if !heard.Has(host) {
 			giveUp = api.Command("resume", name) + ", then " + api.Command("leave", name)
 		}
-		if why := r.whyIncomplete(c, successors, heard); why != "" {
+		if why != "" {
 			add("its old copy of %s may be needed, because %s. Repair that, or give the old copy up: %s.", vm, why, giveUp)
 		}
 	}
 	for _, old := range copies.OldOn(n, host) {
 		c := n.Pool().VM(old.VM)
-		addCopy(&c, runner.Successors(&c, old.WasRecoveryCopy), "discard-copy")
+		incomplete := r.whyIncomplete(&c, runner.Successors(&c, old.WasRecoveryCopy), heard)
+		addCopy(&c, cmp.Or(incomplete, whyUncompared(&old)), "discard-copy")
 	}
 	for _, c := range copies.SetAsideOn(n, host) {
-		addCopy(&c, runner.Successors(&c, false), "unclaim")
+		addCopy(&c, r.whyIncomplete(&c, runner.Successors(&c, false), heard), "unclaim")
 	}
 	for _, c := range n.VMs() {
 		if c.Homes.Has(host) {
@@ -95,6 +101,14 @@ func (r *Reporter) whyIncomplete(c *pool.Config, hosts, heard model.NodeSet) str
 		}
 	}
 	return r.whyUnproven(hosts, heard)
+}
+
+// whyUncompared returns why an old copy has not been compared with the current ones, or "".
+func whyUncompared(old *copies.Held) string {
+	if old.Uncompared == "" {
+		return ""
+	}
+	return "it cannot be compared with the current copies (" + old.Uncompared + ")"
 }
 
 // whyUnproven returns why some hosts cannot show that they have every block although they respond, or "".

@@ -36,9 +36,8 @@ type Keeper struct {
 
 	progressed chan struct{} // see followLeave
 
-	offers map[model.VMID]offer // belongs to Run
-
 	// These belong to the loop.
+	offers   map[model.VMID]offer
 	inSync   map[model.VMID]Held // when the copies here were last seen in sync
 	examined map[model.VMID]examination
 	compared map[model.VMID]comparison

@@ -24,6 +24,8 @@ type Held struct {
 	WasRecoveryCopy bool `json:"wasRecoveryCopy,omitempty"`
 	// Whole says that an old copy is known to be a state that the disks once had. One that was moved in the middle of a resync is not.
 	Whole bool `json:"whole,omitempty"`
+	// Uncompared is the error that keeps an old copy from being compared with the blocks that a power cut has left in doubt.
+	Uncompared string `json:"uncompared,omitempty"`
 }
 
 func heldKey(host model.NodeID) model.DocumentKey {
@@ -110,6 +112,10 @@ func (k *Keeper) held(c *pool.Config, stored []Held) (h Held, has bool) {
 	}
 	h.WasRecoveryCopy = listed && before.WasRecoveryCopy || v.Volume().Needs().WasRecoveryCopy
 	h.SupersededIn = cmp.Or(v.Volume().SupersededIn(), h.SupersededIn)
+	h.Uncompared = ""
+	if o := k.offers[c.VM]; o.gen == c.Gen {
+		h.Uncompared = o.obstacle
+	}
 	has, known := v.Volume().HasOldCopy()
 	return h, has || !known && listed
 }

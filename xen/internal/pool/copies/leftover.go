@@ -47,13 +47,7 @@ func (k *Keeper) eraseLeftover(ctx context.Context, t *task) (err error) {
 		var source volume.Contents
 		source, err = k.Contents(ctx, host, t.vm.VM)
 		if isWhole(&source) || errors.Is(err, cluster.ErrUnsupported) {
-			complete := k.haveEveryBlock(ctx, &t.vm, runner.Successors(&t.vm, t.WasRecoveryCopy), t.heard)
-			var unoffered error
-			if complete {
-				unoffered = k.offerVersions(ctx, t, sources)
-			}
-			proof := model.Proof{Source: source.Record, Incomplete: !complete || unoffered != nil}
-			return errors.Join(unoffered, k.node.Do(func() { t.volume.EraseFor(t.vm.Gen, proof) }))
+			return k.eraseFor(ctx, t, sources, source.Record)
 		}
 	}
 	return errors.Join(err, k.node.Do(func() {
@@ -64,23 +58,24 @@ func (k *Keeper) eraseLeftover(ctx context.Context, t *task) (err error) {
 	}))
 }
 
-// offer says how far a leftover has come with volume.Volume.OfferVersions, which may need several attempts.
-type offer struct {
-	gen  model.Gen
-	next uint32
-}
-
-func (k *Keeper) offerVersions(ctx context.Context, t *task, hosts model.NodeSet) (err error) {
-	o := k.offers[t.vm.VM]
-	if o.gen != t.vm.Gen {
-		o = offer{gen: t.vm.Gen}
+// eraseFor completes the proof with what the leftover's successors have, and with its offer to the hosts that are in sync.
+func (k *Keeper) eraseFor(ctx context.Context, t *task, sources model.NodeSet, source *model.CopyRecord) error {
+	returned := t.vm.Hosts().Has(k.node.Self()) // its successor is to be made in its place, so it cannot wait for that
+	proof := model.Proof{Source: source, Incomplete: true}
+	var unoffered error
+	if returned || k.haveEveryBlock(ctx, &t.vm, runner.Successors(&t.vm, t.WasRecoveryCopy), t.heard) {
+		var stuck bool
+		if stuck, unoffered = k.offerVersions(ctx, t, sources); returned && unoffered != nil && !stuck {
+			return unoffered
+		}
+		proof.Incomplete = unoffered != nil
 	}
-	if o.next, err = t.volume.OfferVersions(ctx, hosts, o.next); err != nil && !errors.Is(err, cluster.ErrUnsupported) {
-		k.offers[t.vm.VM] = o
-		return err
-	}
-	delete(k.offers, t.vm.VM)
-	return nil
+	return errors.Join(unoffered, k.node.Do(func() {
+		if unoffered == nil { // it is finished, or not due
+			delete(k.offers, t.vm.VM)
+		}
+		t.volume.EraseFor(t.vm.Gen, proof)
+	}))
 }
 
 func isWhole(c *volume.Contents) bool { return c.Record != nil && !c.Record.Partial && !c.Doubtful }

@@ -142,6 +142,9 @@ func (r *referee) ask(ctx context.Context, doubts []disk.Doubt) (*refereeView, *
 		if err == nil {
 			return view, reply, nil
 		}
+		if r.former != model.NoNode { // its offer is repeated, and the guest may be waiting for these blocks
+			return nil, nil, err
+		}
 		if ctx.Err() != nil || !v.node.Sleep(refereeRetry) { // it may be opening its copy
 			r.pausedUntil.Store(new(time.Now().Add(refereePause)))
 			return nil, nil, err
@@ -227,16 +230,18 @@ func (v *Volume) answerDoubts(ctx context.Context, q *BlockRequest) (*BlockReply
 	}
 	var result <-chan error
 	if err := v.node.Do(func() {
-		if v.copy.open == nil && (q.WhileOff || !v.env.Config().Hosts().Has(v.node.Self())) {
-			result = v.opener.withClosed(func(c *disk.Closed) error {
-				reply.fillVersions(c, q.Doubts)
-				return nil
-			})
+		isOld := !v.env.Config().Hosts().Has(v.node.Self()) || v.returned()
+		if v.copy.open == nil && (q.WhileOff || isOld) {
+			result = v.opener.withClosed(func(c *disk.Closed) error { return reply.fillVersions(c, q.Doubts) })
 			return
 		}
 		trusted := v.copy.open != nil && !v.copy.open.Lost() && !v.node.Engine().StaleWhileOff(v.env.ID)
 		result = v.startDetached(func(c *disk.Copy) error {
-			own := c.PeekBlocks(numbers)
+			own, err := c.PeekBlocks(numbers)
+			if err != nil {
+				v.env.Failed("read blocks that the other copy has in doubt", err)
+				return err
+			}
 			for _, d := range q.Doubts {
 				if data := own[d.Number]; data != nil && disk.Fingerprint(data) != d.Fingerprint {
 					reply.Versions[d.Number] = data

@@ -2,6 +2,7 @@ package volume
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -24,7 +25,10 @@ func (v *Volume) checkClosedDoubts(ctx context.Context, c *disk.Closed, g *geome
 		return err
 	}
 	for x, ok := c.Marked().Next(0); ok; x, ok = c.Marked().Next(x + 1) {
-		doubts, _ := c.Doubts(x) // any use of an unreadable extent reports that
+		doubts, err := c.Doubts(x)
+		if err != nil && !errors.Is(err, disk.ErrWrong) { // any use of a corrupt block reports that
+			return err
+		}
 		for batch := range slices.Chunk(doubts, doubtsPerRequest) {
 			q := &BlockRequest{VM: v.env.ID, Doubts: describeDoubts(batch), WhileOff: true}
 			reply, unanswered := v.store.cfg.FetchBlocks(ctx, others.First(), q)

@@ -3,11 +3,13 @@ package volume
 import (
 	"context"
 	"errors"
+	"fmt"
+	"io/fs"
 	"slices"
 
 	"holdfast/engine/model"
 	"holdfast/xen/disk"
-	"holdfast/xen/disk/sums"
+	"holdfast/xen/disk/marks"
 )
 
 // A host that stays off after a power cut is replaced, so no resync ever asks its copy about doubtful blocks. Their hints therefore
@@ -15,8 +17,8 @@ import (
 // intent are those in which the cut has voided their checksums.
 
 const (
-	// markedPerRequest bounds a BlockRequest.
-	markedPerRequest = 64
+	// markedPerRequest bounds a BlockRequest, so that a slow disk answers it within one call.
+	markedPerRequest = 8
 	// mostMarked bounds the work before a deletion. It is several times the write intent of a copy that was in sync.
 	mostMarked = 4096
 )
@@ -25,16 +27,11 @@ const (
 // attempt, which starts at the extent that this one has returned. It is not for the loop.
 func (v *Volume) OfferVersions(ctx context.Context, hosts model.NodeSet, from uint32) (next uint32, err error) {
 	var marked []uint32
-	opened := v.opener.withClosed(func(c *disk.Closed) error {
-		for x, ok := c.Marked().Next(0); ok && len(marked) < mostMarked; x, ok = c.Marked().Next(x + 1) {
-			marked = append(marked, x)
-		}
-		return nil
-	})
+	var unread error
 	select {
-	case err := <-opened:
-		if err != nil {
-			return from, nil // a copy that cannot be read has nothing to offer
+	case <-addJob(v.opener.queue, func() { marked, unread = v.opener.markedExtents() }):
+		if unread != nil {
+			return from, fmt.Errorf("read its write-intent log: %w", unread)
 		}
 	case <-ctx.Done():
 		return from, ctx.Err()
@@ -48,6 +45,25 @@ func (v *Volume) OfferVersions(ctx context.Context, hosts model.NodeSet, from ui
 		}
 	}
 	return from, nil
+}
+
+// markedExtents returns the write intent of the closed copy. The disks are not opened, so that a dead one keeps the copy only if a home
+// has a doubtful block there.
+func (o *opener) markedExtents() (marked []uint32, err error) {
+	if o.copy != nil {
+		return nil, errCopyReopens
+	}
+	_, state, err := o.place.ReadMarks()
+	switch {
+	case errors.Is(err, fs.ErrNotExist), errors.Is(err, marks.ErrNone):
+		return nil, nil
+	case err != nil:
+		return nil, err
+	}
+	for x, ok := state.Marked.Next(0); ok && len(marked) < mostMarked; x, ok = state.Marked.Next(x + 1) {
+		marked = append(marked, x)
+	}
+	return marked, nil
 }
 
 // judgeWithOldCopy answers OfferVersions. The old copy is outdated, so its versions are only saved. It is not for the loop.
@@ -99,15 +115,15 @@ func (r *referee) judgeClosed(ctx context.Context, c *disk.Closed, extents []uin
 }
 
 // fillVersions answers doubts from a closed copy.
-func (r *BlockReply) fillVersions(c *disk.Closed, doubts []DoubtfulBlock) {
+func (r *BlockReply) fillVersions(c *disk.Closed, doubts []DoubtfulBlock) error {
 	for _, d := range doubts {
-		if d.Number < 0 || d.Number > (c.Size()-1)/sums.Block {
-			continue
+		data, err := c.PeekBlock(d.Number)
+		if err != nil {
+			return err
 		}
-		at := d.Number * sums.Block
-		data := make([]byte, min(sums.Block, c.Size()-at))
-		if _, err := c.ReadAt(data, at); err == nil && disk.Fingerprint(data) != d.Fingerprint {
+		if data != nil && disk.Fingerprint(data) != d.Fingerprint {
 			r.Versions[d.Number] = data
 		}
 	}
+	return nil
 }

@@ -79,6 +79,8 @@ type finding struct {
 	missing []string
 	// known says that this member has had the copy open, by a file on its system disk.
 	known bool
+	// uncompared says that the other copies could not be shown its versions of their doubtful blocks.
+	uncompared bool
 }
 
 // errForgotten keeps a late job of a forgotten VM from recording its copy as that of the next VM.

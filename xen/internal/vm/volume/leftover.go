@@ -108,7 +108,7 @@ func (v *Volume) EraseFor(gen model.Gen, proof model.Proof) {
 	case v.returned() && errors.As(v.copy.err, new(lostImport)): // if the copy has come back, a partial source spares its acknowledged writes
 		v.erase(c.Gen+1, model.Proof{Source: &model.CopyRecord{Partial: true}})
 	case v.returned(): // its successor is to be made in its place, and its devices keep their data
-		v.erase(c.Gen+1, model.Proof{Source: proof.Source})
+		v.erase(c.Gen+1, proof)
 	case proof.Incomplete && v.leftover.supersededIn == gen: // the gate has judged just that
 	case !c.Hosts().Has(self):
 		v.erase(c.Gen, proof)

@@ -243,7 +243,8 @@ func (o *opener) remove(r *role, gen model.Gen, proof model.Proof) (runner.CopyA
 		return 0, err
 	}
 	proof.Host = r.self
-	proof.Incomplete = proof.Incomplete && !f.OtherMember // such a copy is only set aside
+	makesRoom := proof.Incomplete && r.Hosts().Has(r.self)              // for its successor, although it may still be needed
+	proof.Incomplete = proof.Incomplete && !f.OtherMember && !makesRoom // such copies are only set aside
 	if f.record != nil {
 		proof.Copy = &f.record.CopyRecord
 	}
@@ -258,6 +259,9 @@ func (o *opener) remove(r *role, gen model.Gen, proof model.Proof) (runner.CopyA
 		}
 	}
 	action := f.State().Next(request)
+	if makesRoom && action == runner.ActionErase {
+		action, f.uncompared = runner.ActionSetAside, true
+	}
 	if since, _ := recovery.Since(o.place); since != 0 && (action == runner.ActionSetAside || action == runner.ActionErase) {
 		o.detachLeftovers(r.disks, false) // of a recovery test
 	}
@@ -332,7 +336,10 @@ func (o *opener) handBackAll() {
 // setAside moves the copy that is in the folder out of the way, and says why. It is the operator's from then on.
 func (o *opener) setAside(f *finding) error {
 	why := events.ChangeSetAside
-	if f.OtherVM || f.OtherMember && !f.Changed {
+	switch {
+	case f.uncompared:
+		why = events.OldCopySetAside
+	case f.OtherVM, f.OtherMember && !f.Changed:
 		why = events.CopySetAside
 	}
 	if err := o.held.Close(); err != nil {
