@@ -183,21 +183,9 @@ func (c *Closed) PeekBlock(number int64) ([]byte, error) {
 	switch _, err := c.ReadAt(data, number*sums.Block); {
 	case err == nil:
 		return data, nil
-	case errors.Is(err, ErrWrong), c.hasBadSector(number):
+	case errors.Is(err, ErrWrong), hasBadSector(c.data, c.head.Size, number):
 		return nil, nil
 	default:
 		return nil, err
 	}
-}
-
-// hasBadSector reports whether a block fails between two reads of another one that succeed, so that the device as a whole works.
-func (c *Closed) hasBadSector(number int64) bool {
-	reads := func(block int64) bool {
-		part := make([]byte, min(sums.Block, c.head.Size-block*sums.Block))
-		device.Evict(c.data, block*sums.Block, int64(len(part)))
-		_, err := c.data.ReadAt(part, block*sums.Block)
-		return err == nil
-	}
-	other := readable(c.data, c.head.Size, span{number, number}, reads)
-	return other >= 0 && !reads(number) && reads(other)
 }

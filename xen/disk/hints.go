@@ -238,7 +238,7 @@ func (c *Closed) Doubts(x uint32) (doubts []Doubt, err error) {
 		return nil, nil
 	}
 	data := make([]byte, size)
-	if err := c.read(data, at); err != nil {
+	if _, err := c.ReadAt(data, at); err != nil {
 		return nil, err
 	}
 	for i := range known {
@@ -363,8 +363,8 @@ func (c *Copy) PeekBlocks(numbers []int64) (map[int64][]byte, error) {
 			nearby, _ = c.readIntact(covered)
 		}
 		if nearby == nil { // a block among them cannot be read
-			alone, err := c.peekAlone(number)
-			if err != nil {
+			alone, err := c.readIntact(span{number, number})
+			if err != nil && !hasBadSector(c.data, c.head.Size, number) {
 				return nil, err
 			}
 			maps.Copy(found, alone)
@@ -373,17 +373,4 @@ func (c *Copy) PeekBlocks(numbers []int64) (map[int64][]byte, error) {
 		}
 	}
 	return found, nil
-}
-
-// peekAlone is readIntact for one block. It takes the block for bad only if the device can read others.
-func (c *Copy) peekAlone(number int64) (map[int64][]byte, error) {
-	s := span{number, number}
-	blocks, err := c.readIntact(s)
-	if !errors.Is(err, errUnread) {
-		return blocks, err
-	}
-	if probed, failure := c.probe(s); !probed || failure != nil {
-		return nil, errors.Join(err, failure)
-	}
-	return c.readIntact(s)
 }

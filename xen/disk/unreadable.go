@@ -132,3 +132,19 @@ func readable(data device.Device, size int64, s span, reads func(block int64) bo
 	}
 	return -1
 }
+
+// hasBadSector reports whether a block fails between two reads of another one that succeed, so that the device as a whole works. A
+// sparse range does not show that, because the file system reads it without the device.
+func hasBadSector(data device.Device, size, number int64) bool {
+	reads := func(block int64) bool {
+		at := block * sums.Block
+		part := make([]byte, min(sums.Block, size-at))
+		device.Evict(data, at, int64(len(part)))
+		_, err := data.ReadAt(part, at)
+		return err == nil
+	}
+	other := readable(data, size, span{number, number}, func(block int64) bool {
+		return !device.IsHole(data, block*sums.Block, sums.Block) && reads(block)
+	})
+	return other >= 0 && !reads(number) && reads(other)
+}

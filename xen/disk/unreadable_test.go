@@ -185,7 +185,7 @@ func TestTransientErrorSparesTheLastIntactBlock(t *testing.T) {
 
 func TestProbeStaysWithinTheDisk(t *testing.T) {
 	c := &Copy{head: testHead(), data: nullDevice(100 * testSize)}
-	require.Negative(t, c.readable(span{0, 1}, func(block int64) bool { return block*sums.Block >= testSize }))
+	require.Negative(t, readable(c.data, c.head.Size, span{0, 1}, func(block int64) bool { return block*sums.Block >= testSize }))
 }
 
 func TestOnlyUnprovenVersionsAreSaved(t *testing.T) {
@@ -212,4 +212,33 @@ func TestZeroedBlockIsNoData(t *testing.T) {
 	_, err := c.readOrZero(1)
 	require.NoError(t, err)
 	require.ErrorIs(t, c.Read(8, make([]byte, sums.Block)), ErrWrong)
+}
+
+// partlyWritten is a sparse file whose first blocks have data. Only their reads reach the device, which fails those of the first few.
+type partlyWritten struct {
+	device.Device
+	written, failing int64 // blocks
+}
+
+func (d partlyWritten) Size() int64 { return 64 * sums.Block }
+
+func (d partlyWritten) NextData(at int64) int64 {
+	if at < d.written*sums.Block {
+		return at
+	}
+	return d.Size()
+}
+
+func (d partlyWritten) ReadAt(b []byte, at int64) (int, error) {
+	if at < d.failing*sums.Block {
+		return 0, unix.EIO
+	}
+	return len(b), nil
+}
+
+func TestSparseRangeDoesNotShowThatADeviceWorks(t *testing.T) {
+	oneBadSector, dead := partlyWritten{written: 4, failing: 1}, partlyWritten{written: 4, failing: 4}
+	require.True(t, hasBadSector(oneBadSector, oneBadSector.Size(), 0))
+	require.False(t, hasBadSector(oneBadSector, oneBadSector.Size(), 1))
+	require.False(t, hasBadSector(dead, dead.Size(), 0))
 }

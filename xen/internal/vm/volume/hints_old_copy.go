@@ -102,6 +102,7 @@ func (r *referee) judgeClosed(ctx context.Context, c *disk.Closed, extents []uin
 	if r.v.opener.record.get().Serial == 0 { // only an opening knows, and a to-do is the safe side
 		r.paired = true
 	}
+	c.Suspect = r.v.suspect // a bad block here would hold the offer up until the next scrub
 	for _, x := range extents {
 		doubts, err := c.Doubts(x)
 		if err := errors.Join(err, ctx.Err()); err != nil {
