@@ -270,3 +270,37 @@ func TestOldCopyThatMakesRoomForANewOne(t *testing.T) {
 		v.awaitEvents(v.A, "old-copy-set-aside a")
 	})
 }
+
+// b's only copy has a corrupt block that nobody has read, and a's old copy has to make room before a first copy could find that.
+func TestFormerDeviceRepairsTheCopyThatReplacesIt(t *testing.T) {
+	t.Parallel()
+	for name, addsDisk := range map[string]bool{"alone": false, "beside a disk in a file": true} {
+		daemontest.RunVirtual(t, name, func(t *testing.T) {
+			v := &cutVM{newCheckedVM(t, "ha", week)}
+			file, want := "data", v.data
+			if addsDisk {
+				file, want = "data-xvdb", make([]byte, checkedBytes)
+				v.disks["db/xvdb"] = want
+				v.stopAndClose()
+				add := &v1.Configure{Vm: "db", AddDisks: []*v1.NewDisk{{Bytes: checkedBytes}}}
+				order(t, v.A, &v1.DoRequest{Order: &v1.DoRequest_Configure{Configure: add}})
+				v.start()
+				v.settle()
+				v.write(v.A, "db/xvdb", 0, checkedBytes)
+			}
+			d := v.Join("d")
+			time.Sleep(90 * time.Second) // the checksums are secured
+			v.A.PowerOff()
+			time.Sleep(6 * time.Minute)
+			v.C.PowerOff()
+			d.PowerOff()
+			time.Sleep(6 * time.Minute)
+			v.overwrite(filepath.Join(v.B.Copies("db"), file), rottenAt+100, []byte("rot"))
+			v.A.PowerOn()
+			time.Sleep(2 * time.Minute)
+			require.True(t, equals(t, filepath.Join(v.B.Copies("db"), file), want))
+			require.True(t, equals(t, filepath.Join(v.A.Copies("db"), file), want))
+			require.Equal(t, addsDisk, daemontest.FindToDo(v.W.Status(), "COPY_SET_ASIDE", "db", "a") != nil)
+		})
+	}
+}

@@ -64,6 +64,7 @@ type guestDisk struct {
 	file       string // in the copy's folder, unless the guest brought a device
 	vdev       string // its name in the configuration; empty in old definitions with one disk
 	identity   string // of that device, if the definition has it
+	former     string // the device that it was on until a copy left this host, if any
 	properties hypervisor.DiskProperties
 }
 
@@ -88,7 +89,9 @@ func (s *Store) geometryOf(id model.VMID, name string, disks *hypervisor.Disks) 
 			label, file, socket = label+"/"+one.Name, fileOf(one.Name, disks.Removed), socket+"-"+one.Name
 		}
 		d := Disk{Name: label, Socket: filepath.Join(s.cfg.Sockets, socket), Size: one.Size, Own: one.Devices[s.cfg.Node.Self()]}
-		g.disks = append(g.disks, guestDisk{Disk: d, file: file, vdev: one.Name, identity: one.Identity, properties: one.Properties})
+		g.disks = append(g.disks, guestDisk{
+			Disk: d, file: file, vdev: one.Name, identity: one.Identity, former: one.FormerDevices[s.cfg.Node.Self()], properties: one.Properties,
+		})
 		for host := range one.Devices {
 			g.onOwnDevices |= model.Nodes(host)
 		}

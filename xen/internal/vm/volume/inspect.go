@@ -79,8 +79,8 @@ type finding struct {
 	missing []string
 	// known says that this member has had the copy open, by a file on its system disk.
 	known bool
-	// uncompared says that the other copies could not be shown its versions of their doubtful blocks.
-	uncompared bool
+	// makesRoom says that a new copy needs its place, although it may have the only good version of a block.
+	makesRoom bool
 }
 
 // errForgotten keeps a late job of a forgotten VM from recording its copy as that of the next VM.
@@ -111,7 +111,7 @@ func (o *opener) inspect(r *role) (f finding, err error) {
 		return f, errNamesake
 	}
 	f.known = exists(o.place.Promises)
-	hasFile := slices.ContainsFunc(r.disks, func(d guestDisk) bool { return exists(filepath.Join(o.place.Folder, d.file)) })
+	hasFile := o.hasDiskFile(r)
 	first, _ := o.claims.Get(claim.Key{Owner: o.owner, Disk: r.disks[0].file})
 	f.reserved = first.State == claim.Reserved
 	hasHeader := f.head != nil || damaged || unfinished && f.stored != nil
@@ -146,6 +146,11 @@ func (o *opener) inspect(r *role) (f finding, err error) {
 	record.Member, record.Past, record.OnDevices = o.cfg.Member, max(record.Past, r.past), r.onDevices()
 	f.record = &record
 	return f, nil
+}
+
+// hasDiskFile reports whether the copy's folder has the file of one of the guest's disks.
+func (o *opener) hasDiskFile(r *role) bool {
+	return slices.ContainsFunc(r.disks, func(d guestDisk) bool { return exists(filepath.Join(o.place.Folder, d.file)) })
 }
 
 // madeUpTo reports whether a copy is that of a VM that was forgotten in generation gen or before, and not of a later one with its

@@ -243,7 +243,9 @@ func (o *opener) remove(r *role, gen model.Gen, proof model.Proof) (runner.CopyA
 		return 0, err
 	}
 	proof.Host = r.self
-	makesRoom := proof.Incomplete && r.Hosts().Has(r.self)              // for its successor, although it may still be needed
+	// A copy that has to make room for its successor goes before any first copy has shown that the source is readable.
+	returned := r.Hosts().Has(r.self) && proof.Source != nil && !proof.Source.Partial
+	makesRoom := returned && (proof.Incomplete || o.hasDiskFile(r))
 	proof.Incomplete = proof.Incomplete && !f.OtherMember && !makesRoom // such copies are only set aside
 	if f.record != nil {
 		proof.Copy = &f.record.CopyRecord
@@ -260,7 +262,8 @@ func (o *opener) remove(r *role, gen model.Gen, proof model.Proof) (runner.CopyA
 	}
 	action := f.State().Next(request)
 	if makesRoom && action == runner.ActionErase {
-		action, f.uncompared = runner.ActionSetAside, true
+		action, f.makesRoom = runner.ActionSetAside, true
+		defer o.claims.NoteLeft(o.heldDevices())
 	}
 	if since, _ := recovery.Since(o.place); since != 0 && (action == runner.ActionSetAside || action == runner.ActionErase) {
 		o.detachLeftovers(r.disks, false) // of a recovery test
@@ -337,7 +340,7 @@ func (o *opener) handBackAll() {
 func (o *opener) setAside(f *finding) error {
 	why := events.ChangeSetAside
 	switch {
-	case f.uncompared:
+	case f.makesRoom:
 		why = events.OldCopySetAside
 	case f.OtherVM, f.OtherMember && !f.Changed:
 		why = events.CopySetAside

@@ -19,7 +19,7 @@ import (
 // Whatever reads a bad block puts it on the copy's list, with the checksum and digest of the data that belongs there. The scrubber then tries:
 //
 //  1. the mirror, if the other copy is in sync;
-//  2. every host with a copy or a snapshot of the VM, however old, unless mayUndoWrite forbids it;
+//  2. every host with a copy, a former copy or a snapshot of the VM, however old, unless mayUndoWrite forbids it;
 //  3. for a recovery copy, the stream, if the primary has other data there by now;
 //  4. the medium again.
 
@@ -61,7 +61,7 @@ type BlockReply struct {
 	Data      map[int64][]byte  `json:"data,omitempty"`
 	Different []int64           `json:"different,omitempty"`
 	Sums      map[uint32]uint64 `json:"sums,omitempty"`
-	// FromSnapshots are those of Data that the host's copy does not have.
+	// FromSnapshots are those of Data that the host's copy does not have. They may also come from a former copy.
 	FromSnapshots []int64 `json:"fromSnapshots,omitempty"`
 	// Versions answers Doubts, by number. Record is that of the copy with them, or nil if it proves nothing.
 	Versions map[int64][]byte  `json:"versions,omitempty"`

@@ -2,6 +2,8 @@ package volume
 
 import (
 	"context"
+	"io"
+	"path/filepath"
 	"slices"
 
 	"holdfast/engine/model"
@@ -15,7 +17,7 @@ import (
 // A VM's copies and snapshots have most of their blocks in common, so each can repair the others. They show different instants, and so
 // a block is taken only if disk.BadBlock.Matches identifies it. Nothing in this file is for the loop.
 
-// SupplyBlocks is ReadBlocks, but looks in this host's snapshots for the blocks that its copy lacks.
+// SupplyBlocks is ReadBlocks, but looks in this host's snapshots and former copies for the blocks that its copy lacks.
 func (v *Volume) SupplyBlocks(ctx context.Context, q *BlockRequest) (*BlockReply, error) {
 	if q.Former != model.NoNode {
 		return &BlockReply{}, v.judgeWithOldCopy(ctx, q.Former, q.Marked)
@@ -31,41 +33,83 @@ func (v *Volume) SupplyBlocks(ctx context.Context, q *BlockRequest) (*BlockReply
 	if len(reply.Data) == len(q.Blocks) || len(q.Blocks) > blocksPerRequest || v.node.Do(func() { g = v.geometry }) != nil {
 		return reply, err
 	}
-	for _, s := range v.store.snapshots.OpenAll(v.opener.owner) {
-		defer s.Close() // it is only read
-		err = nil       // a host without a copy is still worth asking
+	search := func(read diskReader) {
+		err = nil // a host without a copy is still worth asking
 		for _, block := range q.Blocks {
 			if reply.Data[block.Number] != nil {
 				continue
 			}
-			if data := g.blockInSnapshot(s, block.Number); data != nil && block.Matches(data) {
+			if data := g.readBlock(block.Number, read); data != nil && block.Matches(data) {
 				reply.Data[block.Number] = data
 				reply.FromSnapshots = append(reply.FromSnapshots, block.Number)
 			}
 		}
 	}
+	for _, s := range v.store.snapshots.OpenAll(v.opener.owner) {
+		defer s.Close() // it is only read
+		search(g.snapshotReader(s))
+	}
+	for _, read := range v.formerCopyReaders(&g) {
+		search(read)
+	}
 	return reply, err
 }
 
-// blockInSnapshot returns what a snapshot has in the place of one of the copy's blocks, or nil.
-func (g *geometry) blockInSnapshot(s *snapstore.Snapshot, number int64) []byte {
+// diskReader reads from an outdated version of the disk with an index. It leaves what lies beyond that disk's end as it is.
+type diskReader func(index int, data []byte, offset int64) error
+
+// readBlock returns what an outdated version of the disks has in the place of one of the copy's blocks, or nil.
+func (g *geometry) readBlock(number int64, read diskReader) []byte {
 	at := number * sums.Block
 	for _, part := range g.parts {
-		if at < part.At || at >= part.At+part.Size {
+		if at < part.At || at >= part.At+part.Size || part.Disk >= len(g.disks) {
 			continue
 		}
-		index := slices.IndexFunc(s.Disks, func(d archive.Disk) bool { return g.diskNamed(d.Name) == part.Disk })
-		offset := part.From + at - part.At
-		if index < 0 || offset >= s.Disks[index].Size {
-			return nil
-		}
 		data := make([]byte, min(sums.Block, layout.Size(g.parts)-at)) // a copy has zeros after the end of a disk
-		size := min(int64(len(data)), s.Disks[index].Size-offset)
-		if s.ReadUnverified(index, data[:size], offset) == nil {
+		if read(part.Disk, data, part.From+at-part.At) == nil {
 			return data
 		}
 	}
 	return nil
+}
+
+func (g *geometry) snapshotReader(s *snapstore.Snapshot) diskReader {
+	return func(index int, data []byte, offset int64) error {
+		i := slices.IndexFunc(s.Disks, func(d archive.Disk) bool { return g.diskNamed(d.Name) == index })
+		if i < 0 || offset >= s.Disks[i].Size {
+			return io.EOF
+		}
+		return s.ReadUnverified(i, data[:min(int64(len(data)), s.Disks[i].Size-offset)], offset)
+	}
+}
+
+// formerCopyReaders returns readers for the devices that a copy has left on this host, and for the files of those that were set aside. An
+// old copy that makes room for a new one cannot wait until that has every block, so it goes on repairing them from there.
+func (v *Volume) formerCopyReaders(g *geometry) (readers []diskReader) {
+	add := func(pathOf func(guestDisk) string) {
+		readers = append(readers, func(index int, data []byte, offset int64) error {
+			d, err := v.opener.access.OpenReadOnly(pathOf(g.disks[index]), 0)
+			if err != nil {
+				return err
+			}
+			defer d.Close() // it is only read
+			size := min(d.Size(), g.disks[index].Size)
+			if offset >= size {
+				return io.EOF
+			}
+			_, err = d.ReadAt(data[:min(int64(len(data)), size-offset)], offset)
+			return err
+		})
+	}
+	if slices.ContainsFunc(g.disks, func(d guestDisk) bool { return d.former != "" }) {
+		add(func(d guestDisk) string { return d.former })
+	}
+	for _, aside := range v.store.claims.SetAside() {
+		if aside.VM == g.head.Name && !aside.OnDevice {
+			add(func(d guestDisk) string { return filepath.Join(aside.Folder, d.file) })
+		}
+	}
+	return readers
 }
 
 // diskNamed returns the index of the disk that has a name in snapshots, or -1.
