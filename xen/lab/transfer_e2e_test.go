@@ -48,6 +48,8 @@ func failDuringTransfers(p *probePool, freeze bool) {
 		vm, _ := p.status(lab.Witness)
 		require.Positive(p, vm.Cost.SpeedShare, "every member reports the cost")
 		p.Logf("the guest keeps %.0f %% of its speed", 100*vm.Cost.SpeedShare)
+		filters := p.must(primary, `for card in /sys/class/net/vif*; do tc filter show dev "${card##*/}" egress; done`)
+		require.Contains(p, filters, "thin-acks", "the transfers are to fail over with thinned ACKs")
 	}
 
 	flowing := streams.awaitFlow()

@@ -60,8 +60,9 @@ func tell(card string, t tunnel.Tunnel) error {
 	if err != nil || !made {
 		return err
 	}
+	// The packet then goes on to the card's other filters: thinning ACKs needs to see SYNs too.
 	err = lead(guest, &netlink.MirredAction{
-		ActionAttrs: netlink.ActionAttrs{Action: netlink.TC_ACT_PIPE}, MirredAction: netlink.TCA_EGRESS_MIRROR, Ifindex: end.Attrs().Index,
+		ActionAttrs: netlink.ActionAttrs{Action: netlink.TC_ACT_UNSPEC}, MirredAction: netlink.TCA_EGRESS_MIRROR, Ifindex: end.Attrs().Index,
 	})
 	if err != nil {
 		return errors.Join(err, netlink.LinkDel(end))

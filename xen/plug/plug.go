@@ -10,6 +10,7 @@
 // before a forgotten mark waits for Pass or Drop.
 //
 // Under a lease, a BPF program before the redirect lets packets go straight to the bridge, until a deadline that the kernel enforces.
+// With ThinAcks, other programs drop redundant TCP ACKs before the plug and on the way to the guest.
 package plug
 
 import (
@@ -26,6 +27,7 @@ import (
 
 	"holdfast/xen/internal/base/worker"
 	"holdfast/xen/netdev"
+	"holdfast/xen/plug/thinning"
 )
 
 // Plug is the plug of one network card. Its orders may come from several goroutines.
@@ -37,10 +39,11 @@ type Plug struct {
 	*bell
 	announcer announcer
 
-	mu     sync.Mutex
-	qdiscs qdiscs
-	buffer buffer
-	marks  int // never changes
+	mu      sync.Mutex
+	qdiscs  qdiscs
+	buffer  buffer
+	marks   int               // never changes
+	thinner *thinning.Thinner // nil unless ThinAcks is on
 
 	bypass    *bypass // nil until the first lease; a change needs both locks
 	leaseEnd  time.Time
@@ -48,6 +51,9 @@ type Plug struct {
 	earlyMark bool // see releaseWaiting
 	filters   sync.Mutex
 	switching worker.Queue // switches the bell
+
+	thinningChange sync.Mutex
+	thinningWanted bool
 }
 
 // Insert puts a plug between a guest's card and the rest of the network; what the guest says waits from then on. An earlier
@@ -142,6 +148,8 @@ func (p *Plug) hangUp() {
 	p.announcer.close()
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.thinner.Close()
+	p.thinner = nil
 	if p.bypass != nil {
 		p.bypass.close()
 		p.bypass = nil
@@ -180,19 +188,37 @@ func (p *Plug) Mark() error {
 			p.switching.Add(p.bell.ring) // for what has come since
 			return nil
 		}
+		if !p.buffer.passing {
+			p.thinner.Mark() // before the reset, because what it delivers rings the bell
+		}
 		p.bell.reset()
 		return p.buffer.mark()
 	})
 }
 
 // Release lets everything before the oldest mark go, and forgets that mark.
-func (p *Plug) Release() error { return p.locked("release", p.buffer.release) }
+func (p *Plug) Release() error {
+	return p.locked("release", func() error {
+		p.thinner.Release(len(p.buffer.marks))
+		return p.buffer.release()
+	})
+}
 
 // Pass lets everything go, now and from now on.
-func (p *Plug) Pass() error { return p.withoutLease("pass", p.buffer.pass) }
+func (p *Plug) Pass() error {
+	return p.withoutLease("pass", func() error {
+		p.thinner.Pass()
+		return p.buffer.pass()
+	})
+}
 
 // Drop puts a new plug, which holds, in the place of this one.
-func (p *Plug) Drop() error { return p.withoutLease("drop", p.rebuild) }
+func (p *Plug) Drop() error {
+	return p.withoutLease("drop", func() error {
+		defer p.thinner.Drop()
+		return p.rebuild()
+	})
+}
 
 // Shut drops what waits, and all that the guest still says.
 func (p *Plug) Shut() error {

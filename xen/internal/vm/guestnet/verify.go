@@ -25,6 +25,7 @@ func (o *Output) verify() {
 		return
 	}
 	o.verifiedAt = time.Now()
+	o.updateThinning()
 	env := o.port.env
 	o.port.tunnels.AddOnce("verify", func() {
 		env.Failed("verify the plugs", Each(o.nics, func(nic Verifier) error {

@@ -1,0 +1,19 @@
+package guestnet
+
+import "holdfast/engine/model"
+
+// AckThinner is a NIC that can drop redundant TCP ACKs, so that senders do not take checkpoints for congestion. Without it, or after an
+// error, streams need many more checkpoints to reach their speed. ThinAcks is cheap if nothing changes, and reports an error only once.
+type AckThinner interface {
+	ThinAcks(on bool) error
+}
+
+// updateThinning makes the NICs follow the VM's level. Barriers are too short and too even to mislead TCP.
+func (o *Output) updateThinning() {
+	env := o.port.env
+	c := env.Config()
+	on := c.Protection() == model.LevelFT
+	o.port.tunnels.AddOnce("thin", func() {
+		env.Failed("thin the ACKs of the guest's streams", Each(o.nics, func(nic AckThinner) error { return nic.ThinAcks(on) }))
+	})
+}
