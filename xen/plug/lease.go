@@ -25,6 +25,7 @@ func (p *Plug) Lease(until time.Time) error {
 		case err != nil:
 			return fmt.Errorf("%w: %w", errors.ErrUnsupported, err)
 		}
+		p.thinner.Pass() // no mark would deliver a withheld ACK
 		earlier := p.leaseEnd
 		p.setLeaseEnd(until)
 		if !time.Now().Before(earlier) { // older packets go first

@@ -192,6 +192,9 @@ func (p *Plug) Mark() error {
 			p.thinner.Mark() // before the reset, because what it delivers rings the bell
 		}
 		p.bell.reset()
+		if p.thinner.Withholds() { // the reset may have forgotten that ACK, and this mark does not cover it
+			p.switching.Add(p.bell.ring)
+		}
 		return p.buffer.mark()
 	})
 }

@@ -3,12 +3,15 @@ package plug
 import (
 	"net"
 	"testing"
+	"time"
 
 	"github.com/gopacket/gopacket"
 	"github.com/gopacket/gopacket/layers"
 	"github.com/stretchr/testify/require"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"holdfast/xen/spaces"
 )
 
 // upload is a connection from a client with Linux, of which only the guest's ACKs are sent.
@@ -18,11 +21,14 @@ type upload struct {
 	acked uint32
 }
 
-func (w *wire) beginUpload(p *Plug) *upload {
+// beginUpload sends the client's SYN. exit is the device at which the guest's packets arrive after the queue.
+func (w *wire) beginUpload(p *Plug, exit string) *upload {
 	card, err := netlink.LinkByName("vif7.0")
 	require.NoError(w, err)
-	u := &upload{wire: w, left: w.socket("vif7.0")}
-	require.NoError(w, unix.Bind(u.left, &unix.SockaddrLinklayer{Protocol: unix.ETH_P_IP >> 8, Ifindex: card.Attrs().Index}))
+	after, err := net.InterfaceByName(exit)
+	require.NoError(w, err)
+	u := &upload{wire: w, left: w.socket(exit)}
+	require.NoError(w, unix.Bind(u.left, &unix.SockaddrLinklayer{Protocol: unix.ETH_P_IP >> 8, Ifindex: after.Index}))
 	require.NoError(w, unix.SetsockoptTimeval(u.left, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &unix.Timeval{Usec: 50_000}))
 	options := []layers.TCPOption{
 		{OptionType: layers.TCPOptionKindMSS, OptionData: []byte{5, 180}}, {OptionType: layers.TCPOptionKindSACKPermitted},
@@ -71,13 +77,12 @@ func (u *upload) expectAcks(numbers ...uint32) {
 func TestKernelHoldsAWithheldAckLikeAnyOutput(t *testing.T) {
 	onWire(t, func(w *wire, p *Plug) {
 		if err := p.ThinAcks(true); err != nil {
-			t.Log("the plug must work without thinning:", err)
 			held := w.epoch(p)
 			require.NoError(t, p.Release())
 			w.expect(held)
-			return
+			t.Skip("the plug works, but the kernel cannot thin ACKs:", err)
 		}
-		u := w.beginUpload(p)
+		u := w.beginUpload(p, "vif7.0")
 		for range 2 {
 			u.acknowledge()
 			require.NoError(t, p.Mark())
@@ -94,14 +99,14 @@ func TestKernelHoldsAWithheldAckLikeAnyOutput(t *testing.T) {
 		u.expectAcks(16, 17, 18, 19, 20)
 
 		require.NoError(t, p.Hold())
-		u = w.beginUpload(p)
+		u = w.beginUpload(p, "vif7.0")
 		u.acknowledge()
 		require.NoError(t, p.Drop())
 		require.NoError(t, p.Pass())
 		u.expectAcks()
 
 		require.NoError(t, p.Hold())
-		u = w.beginUpload(p)
+		u = w.beginUpload(p, "vif7.0")
 		u.acknowledge()
 		require.NoError(t, p.ThinAcks(false))
 		u.expectAcks()
@@ -109,5 +114,76 @@ func TestKernelHoldsAWithheldAckLikeAnyOutput(t *testing.T) {
 		require.NoError(t, p.Release())
 		u.expectAcks(1, 5)
 		require.NoError(t, p.Remove())
+	})
+}
+
+// withThinnedUpload runs a test with a plug whose queue holds nothing, so it needs no sch_plug. The guest has sent ACKs 1 to 5, and the
+// last of them is withheld. Another goroutine must use host to give the plug a command.
+func withThinnedUpload(t *testing.T, test func(u *upload, p *Plug, host func(func()))) {
+	spaces.Need(t)
+	host := spaces.Host(t, "hf-thinned")
+	spaces.Sh(t, `
+ip -n hf-thinned link add vif7.0 type veth peer name guest
+ip -n hf-thinned link add queue type veth peer name exit
+for end in vif7.0 guest queue exit; do ip -n hf-thinned link set $end addrgenmode none; ip -n hf-thinned link set $end up; done
+tc -n hf-thinned qdisc add dev vif7.0 clsact
+tc -n hf-thinned filter add dev vif7.0 ingress u32 match u32 0 0 action mirred egress redirect dev queue`)
+	host(func() {
+		link := func(name string) netlink.Link {
+			found, err := netlink.LinkByName(name)
+			require.NoError(t, err)
+			return found
+		}
+		model, _ := newModel(2)
+		p := &Plug{card: "vif7.0", index: link("vif7.0").Attrs().Index, queue: link("queue"), buffer: *model}
+		var err error
+		p.bell, err = newBell(p.index)
+		require.NoError(t, err)
+		defer p.hangUp()
+		if err := p.ThinAcks(true); err != nil {
+			t.Skip("the kernel cannot thin ACKs:", err)
+		}
+		w := &wire{T: t, guest: link("guest")}
+		w.out = w.socket("guest")
+		u := w.beginUpload(p, "exit")
+		u.acknowledge()
+		u.expectAcks(1)
+		test(u, p, host)
+	})
+}
+
+// The backend of a NIC may still take packets from a guest that is paused.
+func TestAnAckThatIsWithheldDuringAMarkRingsTheBell(t *testing.T) {
+	withThinnedUpload(t, func(u *upload, p *Plug, host func(func())) {
+		awaitRing(t, p.bell)
+		marked := make(chan error, 1)
+		func() {
+			p.bell.mu.Lock() // the mark stops before it resets the bell
+			defer p.bell.mu.Unlock()
+			go host(func() { marked <- p.Mark() })
+			u.expectAcks(5)
+			u.acknowledge()
+			u.expectAcks(6)
+		}()
+		require.NoError(t, <-marked)
+		p.switching.Wait()
+		require.True(t, p.Spoke(func() {}), "no further mark would deliver the last ACK")
+		require.NoError(t, p.Mark())
+		u.expectAcks(10)
+		p.switching.Wait()
+		require.False(t, p.Spoke(func() {}), "an ACK that a mark covers needs no further one")
+	})
+}
+
+// After a change from ft to ha, a lease can begin before thinning is turned off. No marks follow then.
+func TestALeaseDeliversAWithheldAck(t *testing.T) {
+	withThinnedUpload(t, func(u *upload, p *Plug, _ func(func())) {
+		var err error
+		p.bypass, err = newBypass() // so that Lease leaves the card's filters alone
+		require.NoError(t, err)
+		require.NoError(t, p.Lease(time.Now().Add(time.Hour)))
+		u.expectAcks(5)
+		u.acknowledge()
+		u.expectAcks(6, 7, 8, 9, 10)
 	})
 }

@@ -15,8 +15,8 @@
 // In an upload the guest acknowledges, and nobody knows which ACK will be the last of the epoch. The first one passes. Each further one
 // replaces its predecessor in the table, and Mark puts the newest into the plug. It then leaves at the same moment as without thinning.
 //
-// These always pass: data, duplicate ACKs, window updates, SACKs, any flag but ACK, any option but timestamps, and whatever is not TCP
-// directly in unfragmented IPv4 or IPv6 with at most one VLAN tag.
+// These always pass: data, ACKs of nothing new (duplicates, window updates, probes and their replies), SACKs, any flag but ACK, any
+// option but timestamps, and whatever is not TCP directly in unfragmented IPv4 or IPv6 with at most one VLAN tag.
 //
 // Other systems open their window by a few segments per ACK (RFC 3465, RFC 9406), and would get slower. So a stream is thinned only if its
 // sender's SYN is that of Linux, and only while it keeps growing as in slow start. Afterwards it gets all its ACKs again.

@@ -65,6 +65,24 @@ func (t *Thinner) Mark() {
 	t.epochs = append(t.epochs, bursts)
 }
 
+// Withholds reports whether an ACK waits for the next Mark.
+func (t *Thinner) Withholds() bool {
+	if t == nil {
+		return false
+	}
+	for word := range t.changed {
+		if t.changed[word].Load() == 0 {
+			continue
+		}
+		for i := range 8 {
+			if t.slots[8*word+i].withheld.state.Load() != empty {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // follow brings g up to date with a stream's SYN, and reports whether both are about the same connection.
 func (g *growth) follow(s *stream) bool {
 	if s.opened.Swap(0) != 0 {
