@@ -56,11 +56,12 @@ func tell(card string, t tunnel.Tunnel) error {
 	if !slices.ContainsFunc(disciplines, func(q netlink.Qdisc) bool { return q.Type() == "clsact" }) {
 		return nil // an earlier version made the plug, which has no room for this
 	}
-	end, made, err := t.Open(outlet(card), nil)
-	if err != nil || !made {
+	end, _, err := t.Open(outlet(card), nil)
+	if err != nil {
 		return err
 	}
-	// The packet then goes on to the card's other filters: thinning ACKs needs to see SYNs too.
+	// The packet then goes on to the card's other filters: thinning ACKs needs to see SYNs too. The filters are replaced even if the
+	// tunnel exists, because those of an earlier release do not let it.
 	err = lead(guest, &netlink.MirredAction{
 		ActionAttrs: netlink.ActionAttrs{Action: netlink.TC_ACT_UNSPEC}, MirredAction: netlink.TCA_EGRESS_MIRROR, Ifindex: end.Attrs().Index,
 	})

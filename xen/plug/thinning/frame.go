@@ -46,6 +46,10 @@ var linuxOptions = [][]byte{
 // versions of Linux, which count ACKs.
 const leastLinuxWindow = 26_000
 
+// leastLinuxScale is the window scale that Linux offers with 64 MiB of memory. It rules out Solaris, which has the same options and
+// window, but derives its scale from a receive buffer that is small by default.
+const leastLinuxScale = 3
+
 // syn is what the beginning of a stream tells about its sender.
 type syn struct {
 	seq   uint32
@@ -58,6 +62,7 @@ func parseSYN(header [longestTCPHeader]byte) syn {
 	s := syn{seq: binary.BigEndian.Uint32(header[tcpSeq:])}
 	length := max(4*int(header[tcpDataOffset]>>4), tcpHeader)
 	var kinds []byte
+	var scale byte
 	for options := header[tcpHeader:length]; len(options) > 0 && options[0] != optionEnd; {
 		kind, size := options[0], 1
 		if kind != optionNOP {
@@ -69,10 +74,13 @@ func parseSYN(header [longestTCPHeader]byte) syn {
 		if kind == optionMSS && size == 4 {
 			s.mss = uint32(binary.BigEndian.Uint16(options[2:]))
 		}
+		if kind == optionWindowScale && size == 3 {
+			scale = options[2]
+		}
 		kinds, options = append(kinds, kind), options[size:]
 	}
 	inOrder := slices.ContainsFunc(linuxOptions, func(order []byte) bool { return bytes.HasPrefix(kinds, order) })
-	s.linux = inOrder && binary.BigEndian.Uint16(header[tcpWindow:]) >= leastLinuxWindow
+	s.linux = inOrder && scale >= leastLinuxScale && binary.BigEndian.Uint16(header[tcpWindow:]) >= leastLinuxWindow
 	return s
 }
 

@@ -14,12 +14,13 @@ const mss = 1000
 
 // Options of TCP.
 var (
-	nop           = layers.TCPOption{OptionType: optionNOP}
-	segmentSize   = layers.TCPOption{OptionType: optionMSS, OptionData: []byte{mss >> 8, mss & 0xff}}
-	windowScale   = layers.TCPOption{OptionType: optionWindowScale, OptionData: []byte{7}}
-	sackPermitted = layers.TCPOption{OptionType: optionSACKPermitted}
-	timestamps    = layers.TCPOption{OptionType: optionTimestamps, OptionData: make([]byte, 8)}
-	sack          = layers.TCPOption{OptionType: layers.TCPOptionKindSACK, OptionData: make([]byte, 8)}
+	nop              = layers.TCPOption{OptionType: optionNOP}
+	segmentSize      = layers.TCPOption{OptionType: optionMSS, OptionData: []byte{mss >> 8, mss & 0xff}}
+	windowScale      = layers.TCPOption{OptionType: optionWindowScale, OptionData: []byte{7}}
+	smallWindowScale = layers.TCPOption{OptionType: optionWindowScale, OptionData: []byte{2}}
+	sackPermitted    = layers.TCPOption{OptionType: optionSACKPermitted}
+	timestamps       = layers.TCPOption{OptionType: optionTimestamps, OptionData: make([]byte, 8)}
+	sack             = layers.TCPOption{OptionType: layers.TCPOptionKindSACK, OptionData: make([]byte, 8)}
 )
 
 func options(list ...layers.TCPOption) []layers.TCPOption { return list }

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"holdfast/xen/overhear"
+	"holdfast/xen/spaces"
 	"holdfast/xen/tunnel"
 )
 
@@ -202,6 +203,7 @@ func TestOnlySendersWithLinuxAreThinned(t *testing.T) {
 			"Windows, FreeBSD":         {65535, options(segmentSize, nop, windowScale, sackPermitted, timestamps), false},
 			"macOS":                    {65535, options(segmentSize, nop, windowScale, nop, nop, timestamps, sackPermitted), false},
 			"OpenBSD":                  {16384, options(segmentSize, nop, nop, sackPermitted, nop, windowScale, nop, nop, timestamps), false},
+			"Solaris":                  {64240, options(segmentSize, sackPermitted, timestamps, nop, smallWindowScale), false},
 			"no options":               {65535, nil, false},
 		} {
 			for _, p := range bothWays {
@@ -282,6 +284,21 @@ func FuzzParseSYN(f *testing.F) {
 func TestUploadsAreThinnedBesidePacketMirroring(t *testing.T) {
 	onRig(t, func(r *rig) {
 		require.NoError(t, overhear.Tell("vif", tunnel.Tunnel{Number: 1, Here: net.IPv4(192, 0, 2, 10), There: net.IPv4(192, 0, 2, 11)}))
+		require.Len(t, r.open(path{upload: true}, linuxSYN).round(20), 2)
+	})
+}
+
+// The mirroring filters of an earlier release hide SYNs from further filters, and they stay while their guest runs.
+func TestUploadsAreThinnedAfterAnUpgradeOfTheDaemon(t *testing.T) {
+	onRig(t, func(r *rig) {
+		way := tunnel.Tunnel{Number: 1, Here: net.IPv4(192, 0, 2, 10), There: net.IPv4(192, 0, 2, 11)}
+		require.NoError(t, overhear.Tell("vif", way))
+		spaces.Sh(t, `
+tc -n hf-thin-host filter del dev vif egress prio 3
+tc -n hf-thin-host filter add dev vif egress prio 3 protocol ip u32 match u8 0x02 0x12 at 33 action mirred egress mirror dev hfo pipe`)
+		require.Len(t, r.open(path{upload: true}, linuxSYN).round(20), 20)
+
+		require.NoError(t, overhear.Tell("vif", way))
 		require.Len(t, r.open(path{upload: true}, linuxSYN).round(20), 2)
 	})
 }
