@@ -170,6 +170,7 @@ func (p places) work(ctx context.Context, c member.Config, log *slog.Logger) err
 			return err
 		}
 		host.BePatient(c.Patience)
+		host.KeepAcks = c.Checkpoints.KeepAcks
 		cfg.Hypervisor = host
 		if inDom0() {
 			cfg.Reset, cfg.SystemRoot = resetHost, "/"

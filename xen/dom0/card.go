@@ -32,8 +32,12 @@ type card struct {
 	record *overhear.Record // of the guest's host; nil: it tells nothing
 	gone   bool             // nothing is put in place any more
 
-	links *detour.Links
+	links    *detour.Links
+	keepAcks bool
 }
+
+// ThinAcks is that of the plug, unless the host's configuration forbids it.
+func (c *card) ThinAcks(on bool) error { return c.Plug.ThinAcks(on && !c.keepAcks) }
 
 // unplugged reports whether the guest has put away its emulated card, because it uses that of Xen's kind. Nothing has to be done about this end then.
 func (c *card) unplugged() bool {

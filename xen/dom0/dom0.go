@@ -29,6 +29,9 @@ import (
 
 // Dom0 is this host's Xen.
 type Dom0 struct {
+	// KeepAcks makes the guests' cards ignore ThinAcks. Set it before the first use.
+	KeepAcks bool
+
 	xen    *hypercall.Xen
 	store  *xenstore.Store
 	tools  toolstack.Toolstack

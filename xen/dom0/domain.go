@@ -147,7 +147,7 @@ func (d *domain) Cards() (cards []hypervisor.Card, err error) {
 				return cards, err
 			}
 			d.host.owners.Store(end, d)
-			cards = append(cards, &card{Plug: p, end: end, number: nic.number, guest: nic.mac, links: d.host.links})
+			cards = append(cards, &card{Plug: p, end: end, number: nic.number, guest: nic.mac, links: d.host.links, keepAcks: d.host.KeepAcks})
 		}
 	}
 	return cards, nil

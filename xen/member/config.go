@@ -82,6 +82,8 @@ type Checkpoints struct {
 	// MemoryMiB is how much of dom0's memory their checkpoints may take, sent and received, over all guests. 0 means a quarter of it, and 2048 at most.
 	// With less, busy guests are throttled sooner.
 	MemoryMiB int `toml:"memory-mib,omitempty"`
+	// KeepAcks turns off the thinning of TCP ACKs for those that run on this host.
+	KeepAcks bool `toml:"keep-acks,omitempty"`
 }
 
 // The range of Checkpoints.MemoryMiB.

@@ -1,0 +1,15 @@
+package dom0
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"holdfast/xen/plug"
+)
+
+func TestACardThatKeepsAcksLoadsNoPrograms(t *testing.T) {
+	c := &card{Plug: &plug.Plug{}, keepAcks: true}
+	require.NoError(t, c.ThinAcks(true))
+	require.Equal(t, &plug.Plug{}, c.Plug)
+}
