@@ -20,11 +20,11 @@ type conn struct {
 	raw syscall.RawConn
 }
 
-// Wrap returns the same connection with cheaper reads and writes, or c itself if it is no TCP or Unix socket. Concurrent writes may
+// Wrap returns the same connection with cheaper reads and writes, or c itself if it is no TCP, UDP or Unix socket. Concurrent writes may
 // be interleaved.
 func Wrap(c net.Conn) net.Conn {
 	switch c.(type) {
-	case *net.TCPConn, *net.UnixConn:
+	case *net.TCPConn, *net.UDPConn, *net.UnixConn:
 		if raw, err := c.(syscall.Conn).SyscallConn(); err == nil {
 			return &conn{c, raw}
 		}
