@@ -21,16 +21,17 @@ import (
 // withLease returns the script with leases of so many halves of its failure detection time, or nil if no VM of it could have one.
 // The daemon takes one half. With more, only the secondary's wait keeps two instances from speaking at once.
 func withLease(s *script.Script, halves int) *script.Script {
-	leasable := func(vm script.VM) bool {
-		return !vm.Shared && (vm.Level == script.LevelHA || vm.Level == script.LevelRestart)
-	}
-	if !slices.ContainsFunc(s.VMs, leasable) || s.Value(script.SettingOutputLease) != 0 {
+	if !slices.ContainsFunc(s.VMs, hasBarriers) || s.Value(script.SettingOutputLease) != 0 {
 		return nil
 	}
 	length := s.Value(script.SettingSuspectAfter) * time.Duration(halves) / 2
 	leased := *s
 	leased.Tunes = append(slices.Clone(s.Tunes), script.Tune{Setting: script.SettingOutputLease, Value: length.Round(time.Millisecond)})
 	return &leased
+}
+
+func hasBarriers(vm script.VM) bool {
+	return !vm.Shared && (vm.Level == script.LevelHA || vm.Level == script.LevelRestart)
 }
 
 func breaksClock(a script.Action) bool {
@@ -59,16 +60,20 @@ func TestLibraryWithLeases(t *testing.T) {
 	}
 }
 
-// TestRandomPlansWithLeases runs HOLDFAST_ROUNDS plans, by default 100.
-func TestRandomPlansWithLeases(t *testing.T) {
-	t.Parallel()
+// randomPlans returns HOLDFAST_ROUNDS, by default 100.
+func randomPlans(t *testing.T) int {
 	plans := 100
 	if text := os.Getenv("HOLDFAST_ROUNDS"); text != "" {
 		var err error
 		plans, err = strconv.Atoi(text)
 		require.NoError(t, err)
 	}
-	for seed := uint64(1); plans > 0; seed++ {
+	return plans
+}
+
+func TestRandomPlansWithLeases(t *testing.T) {
+	t.Parallel()
+	for seed, plans := uint64(1), randomPlans(t); plans > 0; seed++ {
 		plan := withLease(swarm.Draw(seed, swarm.Options{}), 1+int(seed%5))
 		if plan == nil {
 			continue

@@ -82,6 +82,8 @@ var catch = map[planted.Bug]struct {
 	planted.OutputLeaseIgnored:   {"ha/lease-isolated-primary", []string{"R2"}},
 	planted.OutputLeaseForgotten: {"ha/lease-secondary-restarts", []string{"R2"}},
 	planted.OutputLeaseKept:      {"ha/lease-migrate", []string{"R1"}},
+
+	planted.TicketsKept: {"ha/tickets-stopped-primary", []string{"R2"}},
 }
 
 // Bounds of the search for a bug, in seeds.
@@ -128,6 +130,17 @@ func TestPlantedBugs(t *testing.T) {
 	if folder := os.Getenv("HOLDFAST_TABLES"); folder != "" {
 		require.NoError(t, os.WriteFile(filepath.Join(folder, "planted.md"), []byte(table(rows)), 0o644))
 	}
+}
+
+// The clients' history shows a takeover without the withdrawal too, and not only the monitor that knows of tickets.
+func TestKeptTicketsBreakLinearizability(t *testing.T) {
+	s, err := library.Get(catch[planted.TicketsKept].script)
+	require.NoError(t, err)
+	planted.Plant(planted.TicketsKept)
+	defer planted.Plant(planted.None)
+	seeds, found := hunt(1, scriptSeeds, func(seed uint64) string { return failing(s, scenarios.Options{Seed: seed}, []string{"history"}) })
+	require.NotEmpty(t, found)
+	t.Log("seeds:", seeds)
 }
 
 // search has the bug's script look for it, and, in as many rounds, random plans. A round without success ends it.

@@ -117,6 +117,7 @@ func Timing(s *script.Script) sim.Timing {
 	t.Epoch = s.Value(script.SettingEpoch)
 	t.EpochIdle = s.Value(script.SettingEpochIdle)
 	t.OutputLease = s.Value(script.SettingOutputLease)
+	t.Tickets = s.Value(script.SettingTickets)
 	return t
 }
 

@@ -36,6 +36,10 @@ const (
 	evCaptured                       // it runs again, and the engine hears of its checkpoint, which has id pages
 	evRecorded                       // the record id of the copy of vm on node is durable
 	evKept                           // the copy of vm on node is kept
+	evQuestion                       // the question of ticket id, for the barrier msg, arrives at the kernel of node
+	evAnswer                         // its answer arrives at node
+	evAnswerDue                      // it should have been there by now
+	evWithdrawn                      // the EffectWithdraw id of vm on node is done
 )
 
 // Classes of events within one instant: what the world does to the pool goes first.

@@ -135,6 +135,10 @@ func (m *member) device(e *event) {
 		if e.life == m.life {
 			m.tell(&model.Event{Kind: model.EventKind(e.id), VM: e.vm, Gen: e.gen, Flags: e.flags, IO: e.io})
 		}
+	case evWithdrawn:
+		if e.life == m.life {
+			m.tell(&model.Event{Kind: model.EventWithdrawn, VM: e.vm, ID: e.id})
+		}
 	}
 }
 
@@ -272,6 +276,7 @@ func (m *member) give(ev *model.Event, att *attachment) {
 			return
 		}
 		m.receive(&ev.Message, att)
+		m.receiveTickets(&ev.Message)
 	}
 	m.w.drop(att)
 	life := m.life
@@ -332,7 +337,9 @@ func (m *member) performOne(e *model.Effect) bool {
 		}
 		m.store.Append(e.Record)
 	case model.EffectSend:
-		m.send(e)
+		if !m.sendsByTicket(e) {
+			m.send(e)
+		}
 	case model.EffectNotify:
 		w.notice(m, &e.Notice)
 		w.acceptLoss(m, &e.Notice)

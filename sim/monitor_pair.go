@@ -137,6 +137,7 @@ func (o *monitor) starting(p *place, gen model.Gen) {
 		}
 	}
 	o.startingAfterLease(p, gen)
+	o.takingOver(p)
 	if p.lost && o.vms[p.vm.id].forced != p.m.id {
 		o.breaks("R5", p, "generation %v starts from a copy that lost what it had promised", gen)
 	}

@@ -54,6 +54,7 @@ func (o *monitor) said(m *member, n *model.Notice) {
 	case model.NoticeProposed:
 		v := &o.vms[n.VM]
 		v.asked = append(v.asked, proposal{by: m.id, what: n.Detail, expect: n.Gen})
+		o.proposing(m, n)
 	case model.NoticeHung:
 		o.accused(m, n.VM)
 	}

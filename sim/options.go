@@ -56,6 +56,7 @@ type Timing struct {
 	EpochIdle  time.Duration // default 0: EpochMax
 
 	OutputLease time.Duration // default 0: barriers
+	Tickets     time.Duration // runner.Tickets.Recheck; default 0: the secondary's daemon answers every barrier
 }
 
 // VM is one protected machine and its clients.

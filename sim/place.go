@@ -39,6 +39,7 @@ type place struct {
 	inst    instance
 	remnant bool // a creation that failed left a domain behind, which never runs
 	plug    plug
+	tickets tickets
 
 	// What the daemon holds in memory.
 	staged      stagedCheckpoints
@@ -157,6 +158,7 @@ func newPlace(w *World, m *member, v *load) (*place, error) {
 func (p *place) forget() {
 	w := p.w
 	p.staged.clear(w)
+	p.tickets = tickets{}
 	p.stopStreams()
 	p.writes.Clear()
 	p.dropReplica()
@@ -358,6 +360,8 @@ func (p *place) perform(e *model.Effect) {
 		p.plug.mark(e.Epoch)
 	case model.EffectLease:
 		p.takeLease(e)
+	case model.EffectWithdraw:
+		p.withdrawTickets(e.ID)
 	case model.EffectRelease:
 		p.release()
 		p.w.stage(StageReleased, p)

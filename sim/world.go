@@ -118,7 +118,7 @@ func (t Timing) withDefaults() Timing {
 	if t.Lease.Timeout != 0 {
 		d.Lease = t.Lease
 	}
-	d.EpochIdle, d.OutputLease = t.EpochIdle, t.OutputLease
+	d.EpochIdle, d.OutputLease, d.Tickets = t.EpochIdle, t.OutputLease, t.Tickets
 	return d
 }
 
@@ -249,8 +249,12 @@ func (w *World) dispatch(e *event) {
 		w.actions[e.id]()
 	case evMessage:
 		w.arrive(e)
-	case evWake, evPersisted, evDaemon, evGuest, evWatchdog:
+	case evWake, evPersisted, evDaemon, evGuest, evWatchdog, evWithdrawn:
 		w.nodes[e.node].device(e)
+	case evQuestion:
+		w.questionArrives(e)
+	case evAnswer, evAnswerDue:
+		w.nodes[e.node].vms[e.vm].endQuestion(e)
 	case evPart:
 		w.partArrives(e)
 	case evPartDone, evPartDue, evQuiet, evResume, evCaptured, evDestroyed, evBoot, evOff, evProbe, evLaunched, evDisk, evSealed, evApplied,

@@ -131,6 +131,7 @@ func (p places) work(ctx context.Context, c member.Config, log *slog.Logger) err
 	cfg := daemon.NewConfig(identity, c.Network.Addresses())
 	cfg.BePatient(c.Patience)
 	cfg.Quiet, cfg.Peers = c.Network.Quiet(), c.PeerAddresses()
+	cfg.KernelAnswers = c.Network.UsesKernelAnswers()
 	cfg.Remote, cfg.Backups, cfg.BackupRoots = c.API, c.BackupDestinations(), c.AllowedBackupRoots()
 	cfg.CheckpointMemory = int64(c.Checkpoints.MemoryMiB) << 20
 	if days := c.Disks.CompareDays; days > 0 {

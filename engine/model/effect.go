@@ -275,6 +275,9 @@ const (
 	// EffectHold, EffectPass, EffectDrop and EffectDestroy. The runner renews it with an EventOutput. The plug has no mark if Count is set.
 	// Performed when the plug follows it. If it fails, or the runner has no leases: output waits for barriers.
 	EffectLease
+	// EffectWithdraw: delete the tickets that went with earlier acknowledgements of VM; see MsgAck → EventWithdrawn with ID.
+	// Performed when this host's kernel answers no question of theirs that arrives from now on. If it fails: give up.
+	EffectWithdraw
 )
 
 var effectNames = [...]string{
@@ -293,7 +296,7 @@ var effectNames = [...]string{
 	EffectRecoveryOpen: "recovery-open", EffectRecoveryStore: "recovery-store", EffectRecoverySeal: "recovery-seal",
 	EffectRecoveryApply: "recovery-apply", EffectRecoveryDrop: "recovery-drop",
 	EffectTestStart: "test-start", EffectTestStop: "test-stop", EffectExtentSum: "extent-sum", EffectRecord: "record",
-	EffectLease: "lease",
+	EffectLease: "lease", EffectWithdraw: "withdraw",
 }
 
 func (k EffectKind) String() string { return name(effectNames[:], int(k)) }

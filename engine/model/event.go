@@ -175,6 +175,8 @@ const (
 	EventUnadmitted
 	// EventRehomeAfter: Duration takes the place of Timing.RehomeAfter for second copies from now on; 0: as configured.
 	EventRehomeAfter
+	// EventWithdrawn: the EffectWithdraw of VM with ID is done.
+	EventWithdrawn
 )
 
 var eventNames = [...]string{
@@ -190,7 +192,7 @@ var eventNames = [...]string{
 	EventPlacement: "placement", EventRecorded: "recorded", EventKept: "kept", EventUnbootable: "unbootable", EventCost: "cost",
 	EventMovable: "movable", EventOutputLease: "output-lease", EventTrimIntent: "trim-intent", EventCopyFailed: "copy-failed",
 	EventToolstack: "toolstack", EventAvoidRoute: "avoid-route", EventScrub: "scrub", EventBypassed: "bypassed",
-	EventUnadmitted: "unadmitted", EventRehomeAfter: "rehome-after",
+	EventUnadmitted: "unadmitted", EventRehomeAfter: "rehome-after", EventWithdrawn: "withdrawn",
 }
 
 func (k EventKind) String() string { return name(eventNames[:], int(k)) }

@@ -35,8 +35,10 @@ const (
 	// Flags (FlagFull, FlagFinal, FlagDurable). FlagOn, from Protocol7 on: it was captured while the one before was unacknowledged.
 	MsgCheckpoint
 	// MsgBarrier asks for leave to let the output before it go: VM, Gen, Epoch. Count asks for a lease of so many microseconds.
+	// FlagOn, which the sender's runner sets, asks for tickets: see runner.Tickets. Earlier releases ignore it.
 	MsgBarrier
 	// MsgAck acknowledges a checkpoint or barrier, and with it all before: VM, Gen, Epoch. Count grants a lease.
+	// FlagOn lets the sender's runner add tickets in Data, in place of the VM's earlier ones. They must not outlast the runner's life.
 	MsgAck
 	// MsgRefuse says that a checkpoint, barrier or mirror message was not and will
 	// not be accepted: VM, Gen (the newest the sender knows), Epoch, Session.

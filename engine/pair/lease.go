@@ -51,13 +51,15 @@ func (p *Primary) endLease(out *model.Effects) {
 	}
 }
 
-// Grant is Barrier, and grants the lease that the barrier asks for, up to longest. It returns the length that it has granted.
+// Grant is Barrier, and grants the tickets and the lease that the barrier asks for, the lease up to longest. It returns the length that it
+// has granted.
 func (s *Secondary) Grant(m *model.Message, longest time.Duration, out *model.Effects) time.Duration {
-	if m.Session != s.session || s.Renounced(m.Gen) {
+	if !s.Acknowledges(m.Session, m.Gen) {
 		s.refuse(m, out)
 		return 0
 	}
 	length := min(m.Count, microseconds(longest))
-	s.ack(m, out).Count = length
+	ack := s.ack(m, out)
+	ack.Count, ack.Flags = length, m.Flags&model.FlagOn
 	return time.Duration(length) * time.Microsecond
 }

@@ -77,6 +77,11 @@ func (s *Secondary) Renounce(gen model.Gen) {
 // Renounced reports whether acknowledgements of gen have been renounced.
 func (s *Secondary) Renounced(gen model.Gen) bool { return gen <= s.renounced }
 
+// Acknowledges reports whether a barrier of a session and a generation would be acknowledged.
+func (s *Secondary) Acknowledges(session uint64, gen model.Gen) bool {
+	return session == s.session && !s.Renounced(gen)
+}
+
 // Checkpoint takes a checkpoint that arrived whole. ready is the newest disk write that is held with all before it.
 // Sealing waits for the last write of the epoch.
 func (s *Secondary) Checkpoint(m *model.Message, ready model.Seq, out *model.Effects) {

@@ -157,6 +157,8 @@ const (
 	DaemonIgnoresProgress
 	// DaemonIgnoresLateWrites takes an operator's choice of a copy for consent to the loss of writes that another one got afterwards.
 	DaemonIgnoresLateWrites
+	// TicketsKept takes a VM over without withdrawing the tickets with which this host's kernel answers barriers.
+	TicketsKept
 	numBugs
 )
 
@@ -168,7 +170,7 @@ func (b Bug) String() string { return about[b].name }
 // All lists every bug that is planted in the engine.
 func All() []Bug {
 	bugs := append(span(None+1, firstInDaemon), span(OutputLeaseIgnored, OutputLeaseKept+1)...)
-	return append(bugs, ResyncForgetsBlock)
+	return append(bugs, ResyncForgetsBlock, TicketsKept)
 }
 
 // InDaemon lists every bug that is planted in the daemon.
@@ -176,7 +178,7 @@ func InDaemon() []Bug {
 	// Released constants keep their values, so the list continues after the bugs of OnXen.
 	bugs := append(span(firstInDaemon, XenLosesAVX), span(DaemonSkipsIdentityCheck, OutputLeaseIgnored)...)
 	bugs = append(bugs, span(OutputLeaseKept+1, ResyncForgetsBlock)...)
-	return append(bugs, span(ResyncForgetsBlock+1, numBugs)...)
+	return append(bugs, span(ResyncForgetsBlock+1, TicketsKept)...)
 }
 
 // OnXen lists every bug that shows only with a real guest. "holdfast qualify" must find them.

@@ -85,6 +85,8 @@ var about = [numBugs]struct {
 	OutputLeaseForgotten: {"output-lease-forgotten", []string{"R2", "R8"}, Leases},
 	OutputLeaseKept:      {"output-lease-kept", []string{"R1"}, Leases},
 
+	TicketsKept: {"tickets-kept", []string{"R2", "R8"}, Takeover},
+
 	DaemonSkipsChecksums:   {"daemon-skips-checksums", []string{"R11"}, Resync},
 	DaemonIgnoresDamage:    {"daemon-ignores-damage", []string{"R11"}, Resync},
 	DaemonBreaksBeforeMake: {"daemon-breaks-before-make", []string{"R11"}, Resync},

@@ -12,6 +12,7 @@
 //	Standby      whether a host takes a stream of guest memory at all
 //	Checkpoints  which stream may write to the twin (R3), and which checkpoints are complete (R1)
 //	Payloads     the data of messages and disk operations, kept until an effect names it
+//	Tickets      on the primary: which barriers the secondary's kernel may answer, each with a secret of its own (R2)
 //	CopyState    whether a disk copy is made, opened, kept, set aside or erased (R11)
 //
 // A write and a checkpoint of a guest at level ft pass them in this order:

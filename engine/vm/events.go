@@ -58,6 +58,8 @@ func (v *VM) happened(ev *model.Event) {
 		v.standbyFailed(ev.Flags.Has(model.FlagLost))
 	case model.EventInterrupted:
 		v.interrupted()
+	case model.EventWithdrawn:
+		v.tickets.withdrawn(ev.ID)
 	case model.EventRecorded:
 		v.recorded(ev)
 	case model.EventClosed:
@@ -229,6 +231,7 @@ func (v *VM) fromPrimary(m *model.Message) {
 		v.pairing.secondary.Checkpoint(m, r.Received(), v.out())
 	case model.MsgBarrier:
 		v.answerBarrier(m)
+		v.noteTickets(m)
 	case model.MsgWrite:
 		v.resyncWrites(m.Session)
 		v.disk.record.takesWrite()

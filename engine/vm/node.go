@@ -135,6 +135,7 @@ type local struct {
 
 	standing  Standing
 	leaseEnds model.Time // when the output leases that this host has granted have run out for certain
+	tickets   tickets
 }
 
 func (c *common) now() model.Time     { return c.node.Now() }

@@ -109,6 +109,9 @@ func (v *VM) acceptsHandOver() bool {
 // takeUp asks the log for the VM. From then on this host acknowledges nothing more of the present generation (R3).
 func (v *VM) takeUp(kind pool.Kind) {
 	v.pairing.secondary.Renounce(v.cfg.Gen)
+	if v.withdrawTickets(); v.tickets.withdrawal != 0 {
+		return // the kernel may still answer barriers (R2)
+	}
 	v.proposal.make(pool.Command{
 		Kind: kind, Node: v.Self, KeepCopy: kind == pool.KindStart && v.keepsCopy(), Override: planted.On(planted.StartStale),
 		Relaxed: kind == pool.KindPromote && v.cfg.Protection() != model.LevelFT,

@@ -124,6 +124,7 @@ func (v *VM) stopServing(gen model.Gen) {
 
 // Forgotten ends a VM that is not the pool's any more.
 func (v *VM) Forgotten() {
+	v.withdrawTickets()
 	if v.instance.state != absent {
 		v.endGuest()
 	}
@@ -135,6 +136,8 @@ func (v *VM) Forgotten() {
 // Reconcile does the next step that brings what this host has in line with the configuration. It reports whether the host is to keep
 // anything of the VM.
 func (v *VM) Reconcile() (keeps bool) {
+	v.reviewTickets() // before a launch that another member has proposed
+	defer v.reviewTickets()
 	v.seen, v.replicates, v.leaves = v.facts(), false, false
 	v.probe.expire()
 	if v.cfg.Gen == 0 || v.cfg.Gen < v.instance.gen && v.instance.state != absent {

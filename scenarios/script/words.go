@@ -52,6 +52,7 @@ const (
 	SettingCompareEvery
 	SettingEpochIdle
 	SettingOutputLease
+	SettingTickets
 )
 
 // Stage is a point that a VM passes in its life, or in the life of an epoch, a resync or a write.
@@ -207,10 +208,11 @@ var (
 		{"compare-every", "how long one scrub of both copies of a disk takes"},
 		{"epoch-idle", "time between two checkpoints of an idle guest, if longer than epoch-max"},
 		{"output-lease", "time for which output needs no further barrier at levels ha and restart"},
+		{"tickets", "time for which the secondary's kernel may answer barriers in place of its daemon"},
 	}
 	settingDefaults = []time.Duration{100 * time.Millisecond, 400 * time.Millisecond, 200 * time.Millisecond,
 		500 * time.Millisecond, time.Second, 50 * time.Millisecond, 5 * time.Second, 5 * time.Second, 500 * time.Millisecond,
-		5 * time.Minute, time.Minute, 5 * time.Second, 30 * time.Second, 5 * time.Second, 7 * 24 * time.Hour, 0, 0}
+		5 * time.Minute, time.Minute, 5 * time.Second, 30 * time.Second, 5 * time.Second, 7 * 24 * time.Hour, 0, 0, 0}
 	stageWords = []word{
 		{"epoch-started", "the guest runs in a new epoch"},
 		{"capturing", "the guest is suspended for its checkpoint"},

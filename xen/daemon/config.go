@@ -68,6 +68,8 @@ type Config struct {
 	ListenDisk func(path string) (net.Listener, error)
 	// Quiet turns packet mirroring off: the other host gets no copy of what clients send to the guests on this one.
 	Quiet bool
+	// KernelAnswers lets the kernels of this host and its partners answer barriers, if they are able to. It needs the kernel's Network.
+	KernelAnswers bool
 	// Hypervisor runs the guests; a witness has none. Run closes it.
 	Hypervisor hypervisor.Hypervisor
 	// ToolstackAnswers is set, in place of Hypervisor, on a host whose toolstack hangs: see AwaitToolstack. The daemon then only votes

@@ -110,6 +110,9 @@ type parts struct {
 }
 
 func (p *parts) open(ctx context.Context, cfg *Config) error {
+	if err := silencePredecessor(cfg); err != nil {
+		return err
+	}
 	if err := p.openNode(ctx, cfg); err != nil {
 		return err
 	}
@@ -198,6 +201,8 @@ func (p *parts) openGuests(cfg *Config) {
 		Hypervisor: cfg.Hypervisor, Toolstack: discs.Toolstack(p.bridges.Toolstack(), cfg.Disks.Folder),
 		Network: p.bridges.Network(guestnet.Of(cfg.Hypervisor)), Volumes: p.volumes,
 		Shared: p.shared, Budget: p.budget, DirtyPoll: cfg.DirtyPoll, PacketMirroring: !cfg.Quiet, RecoveryTestTime: cfg.RecoveryTestTime,
+		KernelAnswers:   cfg.KernelAnswers,
+		Issuer:          p.ticketIssuer(cfg),
 		PeerGuestEnded:  func(c *pool.Config) bool { return p.inventory.PeerGuestEnded(c) },
 		Dropped:         func(vm model.VMID, name string) bool { return p.overrides.HasDropped(vm, name) },
 		OutputLease:     p.outputLease(cfg),

@@ -69,7 +69,7 @@ func (c Config) WithAddressesOf(other Config) Config {
 	if listen, err := netip.ParseAddrPort(c.Metrics.Listen); err == nil && listen.Addr().String() == c.Network.Management {
 		c.Metrics.Listen = net.JoinHostPort(other.Network.Management, strconv.Itoa(int(listen.Port())))
 	}
-	other.Network.Overhear = c.Network.Overhear
+	other.Network.Overhear, other.Network.KernelAnswers = c.Network.Overhear, c.Network.KernelAnswers
 	if c.Network, c.Peers = other.Network, other.Peers; len(c.PeerAddresses()) == 0 {
 		c.Peers = nil
 	}

@@ -119,7 +119,12 @@ type Network struct {
 	// Overhear is whether the other host hears what clients ask guests of level ft on this one, so that it can ask them again after a failover. That crosses
 	// the links between the hosts unencrypted. nil means true.
 	Overhear *bool `toml:"overhear,omitempty"`
+	// KernelAnswers is whether barriers from and to this host may be answered by the secondary's kernel, over UDP. nil means true.
+	KernelAnswers *bool `toml:"kernel-answers,omitempty"`
 }
+
+// UsesKernelAnswers returns KernelAnswers or its default.
+func (n *Network) UsesKernelAnswers() bool { return n.KernelAnswers == nil || *n.KernelAnswers }
 
 // Quiet reports whether the other host hears nothing of what clients ask guests on this one.
 func (n *Network) Quiet() bool { return n.Overhear != nil && !*n.Overhear }

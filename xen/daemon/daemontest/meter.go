@@ -21,6 +21,7 @@ type Counts struct {
 	Syncs    int64 // of the devices and files of its copies
 	LogSyncs int64 // those of write-intent logs among them
 	Requests int64 // writes, flushes and barriers that the other host has to answer
+	Acks     int64 // barriers and checkpoints that it has acknowledged
 
 	Extents, Parts int64 // that it has read for resyncs: whole extents, and some blocks of one
 	Copied         int64 // the same that it has written, and said so
@@ -28,7 +29,7 @@ type Counts struct {
 
 // Counts returns the member's.
 func (m *Member) Counts() (c Counts) {
-	_, err := fmt.Sscan(m.query("counts"), &c.Syncs, &c.LogSyncs, &c.Requests, &c.Extents, &c.Parts, &c.Copied)
+	_, err := fmt.Sscan(m.query("counts"), &c.Syncs, &c.LogSyncs, &c.Requests, &c.Extents, &c.Parts, &c.Copied, &c.Acks)
 	require.NoError(m.t, err)
 	return c
 }
@@ -50,13 +51,14 @@ type meter struct {
 	network                   memory.Network
 	syncs, logSyncs, requests atomic.Int64
 	extents, parts, copied    atomic.Int64
+	acks                      atomic.Int64
 }
 
 // answer prints the answer to a query, and reports whether the line is one.
 func (m *meter) answer(ctx context.Context, line string) bool {
 	switch verb, guest, _ := strings.Cut(line, " "); verb {
 	case "counts":
-		fmt.Println(m.syncs.Load(), m.logSyncs.Load(), m.requests.Load(), m.extents.Load(), m.parts.Load(), m.copied.Load())
+		fmt.Println(m.syncs.Load(), m.logSyncs.Load(), m.requests.Load(), m.extents.Load(), m.parts.Load(), m.copied.Load(), m.acks.Load())
 	case "ask":
 		_, err := m.network.Count(ctx, guest)
 		fmt.Println(err)
@@ -70,6 +72,8 @@ func (m *meter) countEffect(e *model.Effect) {
 	switch kind := e.Message.Kind; {
 	case kind == model.MsgWrite || kind == model.MsgFlush || kind == model.MsgBarrier:
 		m.requests.Add(1)
+	case kind == model.MsgAck:
+		m.acks.Add(1)
 	case kind == model.MsgCopied:
 		m.copied.Add(1)
 	case e.Kind == model.EffectExtentRead && len(e.Data) == 0:

@@ -34,6 +34,7 @@ var (
 func TestMain(m *testing.M) {
 	daemontest.MainWith(func(cfg *daemon.Config) {
 		addSensors(cfg)
+		cfg.KernelAnswers = os.Getenv(kernelAnswersVariable) != ""
 		cfg.Hooks.ExtentBytes = int64(firstNumber(os.Getenv(extentVariable)))
 	})
 	os.Exit(m.Run())
@@ -43,6 +44,7 @@ func TestMain(m *testing.M) {
 func BenchmarkCost(b *testing.B) {
 	b.Setenv("GOMAXPROCS", cmp.Or(*processors, os.Getenv("GOMAXPROCS")))
 	b.Run("network", measureNetwork)
+	b.Run("tickets", measureTickets)
 	b.Run("sensors", measureSensors)
 	b.Run("warm", func(b *testing.B) { measureDisk(b, 64*mib, true) })
 	b.Run("cold", func(b *testing.B) { measureDisk(b, *coldGiB<<30, false) })
@@ -64,6 +66,14 @@ func measureNetwork(b *testing.B) {
 		enableLease(b, p)
 		measure(b, "lease", hosts, 2000, 1, ask)
 	})
+}
+
+func measureTickets(b *testing.B) {
+	useKernelAnswers(b)
+	p, hosts := startPool(b, mib)
+	awaitKernelAnswers(b, p.A, p.B)
+	printHeader()
+	measure(b, "reply", hosts, 2000, 1, func() error { p.A.AskGuest("db"); return nil })
 }
 
 func enableLease(b *testing.B, p *daemontest.Pool) {

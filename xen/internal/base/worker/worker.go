@@ -31,6 +31,21 @@ func (q *Queue) Add(run func()) { q.AddOnce("", run) }
 // AddOnce is Add, unless a job with the same key is still waiting. Periodic jobs use it, so that they do not pile up behind one
 // that hangs.
 func (q *Queue) AddOnce(key string, run func()) {
+	if q.add(key, run) {
+		go q.work()
+	}
+}
+
+// Run is Add for a goroutine that has nothing else to do. If the queue is idle, the caller does its work until it is idle again, which
+// saves waking a thread.
+func (q *Queue) Run(run func()) {
+	if q.add("", run) {
+		q.work()
+	}
+}
+
+// add appends a job, and reports whether the queue needs a goroutine for it.
+func (q *Queue) add(key string, run func()) (start bool) {
 	q.mu.Lock()
 	if key == "" || !slices.ContainsFunc(q.jobs, func(j job) bool { return j.key == key }) {
 		q.jobs = append(q.jobs, job{key, run})
@@ -39,13 +54,12 @@ func (q *Queue) AddOnce(key string, run func()) {
 	q.busy = true
 	q.mu.Unlock()
 	switch {
-	case start:
-		go q.work()
 	case full && q.Overflow == nil:
 		panic("worker: too many jobs are waiting")
 	case full:
 		q.Overflow()
 	}
+	return start
 }
 
 func (q *Queue) work() {

@@ -54,6 +54,13 @@ func (h *Host) handleEffects() {
 	handle(whileRunning((*instance).commandPlugs), guestnet.Effects()...)
 	handle((*VM).performDisk, volume.Effects()...)
 	h.cfg.Node.Handle(func(e *model.Effect) { h.forget(e.VM, e.Gen) }, model.EffectLetGo)
+	h.cfg.Node.Handle(h.withdrawTickets, model.EffectWithdraw)
+}
+
+func (h *Host) withdrawTickets(e *model.Effect) {
+	if h.cfg.Issuer.Withdraw(e.VM) {
+		h.cfg.Node.Later(model.Event{Kind: model.EventWithdrawn, VM: e.VM, ID: e.ID})
+	}
 }
 
 func (v *VM) performDisk(e *model.Effect) {

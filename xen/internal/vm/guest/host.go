@@ -41,10 +41,12 @@ type Config struct {
 	Network    guestnet.Network
 	Volumes    *volume.Store
 	Shared     *sharedstorage.Host
+	Issuer     *guestnet.Issuer // nil: this host's kernel answers no barriers
 
 	Budget           *budget.Budget // of memory for checkpoints
 	DirtyPoll        time.Duration  // see checkpoint.Config
 	PacketMirroring  bool
+	KernelAnswers    bool                 // this host asks the secondaries' kernels to answer its barriers
 	OutputLease      func() time.Duration // the length that this host uses at present; it is called in the loop
 	RecoveryTestTime time.Duration        // 0: DefaultRecoveryTestTime
 
@@ -255,4 +257,5 @@ func (h *Host) Close() {
 		v.close()
 	}
 	h.orphanWorker.Wait()
+	h.cfg.Issuer.Close()
 }

@@ -21,7 +21,9 @@ func (h *Host) Send(e *model.Effect) {
 	case v != nil && v.instance != nil && m.Kind == model.MsgCheckpoint:
 		v.instance.source.Announce(e.Link, m)
 	case v != nil && v.volume != nil && v.volume.Send(e.Link, m):
+	case v != nil && h.cfg.KernelAnswers && m.Kind == model.MsgBarrier && v.port.AskKernel(e.Link, m, h.cfg.Links.Send):
 	default:
+		h.cfg.Issuer.AddTickets(e.Link, m)
 		volume.AnnounceDiscards(m)
 		h.cfg.Links.Send(e.Link, m, h.cfg.Node.Inline())
 		if v != nil && m.Kind == model.MsgAck {
@@ -50,6 +52,9 @@ func (h *Host) Receive(l model.Link, m *model.Message) {
 		}
 		v.volume.Receive(m)
 		v.stageOfMessage(m)
+	}
+	if v := h.vms[m.VM]; v != nil && m.Kind == model.MsgAck {
+		v.port.Acknowledged(m)
 	}
 	h.cfg.Node.CheckIncarnation(m)
 	h.cfg.Node.Step(&model.Event{Kind: model.EventMessage, Link: l, Message: *m})

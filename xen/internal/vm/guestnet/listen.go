@@ -18,13 +18,24 @@ const (
 
 // Listen tells the engine that output is waiting: now, or as soon as there is some. For each mark it does so once, or twice if bare
 // acknowledgements come first.
-func (o *Output) Listen() {
+func (o *Output) Listen() { o.listenThen(o.port.env.Later) }
+
+// wake is Listen for a NIC that has just sent something. It takes the plugs worker, which can then go on to the mark, the barrier's
+// question and the release without waking another thread.
+func (o *Output) wake() {
+	o.port.plugs.Run(func() {
+		o.port.continueInLoop(func() { o.listenThen(o.port.env.Step) })
+	})
+}
+
+// listenThen is Listen with the function that tells the engine of urgent output.
+func (o *Output) listenThen(tell func(model.Event)) {
 	if o.port.output != o || o.reported > onlyAcks || !o.holds || o.instance.Capturing() {
 		return
 	}
 	env := o.port.env
 	c := env.Config()
-	found := listen(o.nics, c.Protection() == model.LevelFT, func() { env.Node.Post(o.Listen) })
+	found := listen(o.nics, c.Protection() == model.LevelFT, o.wake)
 	if found <= o.reported {
 		return
 	}
@@ -36,11 +47,10 @@ func (o *Output) Listen() {
 	if o.repeat = true; o.unmarkedSince.IsZero() {
 		o.unmarkedSince = time.Now()
 	}
-	report := func() { env.Later(model.Event{Kind: model.EventOutput}) }
 	if found == onlyStreams {
-		o.pacer.after(report)
+		o.pacer.after(func() { env.Later(model.Event{Kind: model.EventOutput}) })
 	} else {
-		report()
+		tell(model.Event{Kind: model.EventOutput})
 	}
 }
 

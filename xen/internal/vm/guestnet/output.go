@@ -92,7 +92,7 @@ func (o *Output) run(job func() error, then func(error)) {
 	resume := env.Node.Defer(env.ID)
 	o.port.plugs.Add(func() {
 		err := job()
-		env.Node.Soon(func() {
+		o.port.continueInLoop(func() {
 			then(err)
 			resume()
 		})

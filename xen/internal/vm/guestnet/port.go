@@ -30,6 +30,7 @@ type Port struct {
 	from   model.NodeID // the host for which this one carries it, or NoNode; this host itself until the engine has said
 	output *Output      // of the running instance, or nil
 	router router
+	asking asking
 }
 
 // NewPort returns the port of a VM. mirror turns on packet mirroring.
@@ -49,6 +50,7 @@ func (p *Port) Plug(domain hypervisor.Domain) ([]NIC, error) { return p.network.
 
 // Unplug removes the plugs from NICs that the loop no longer uses. It is not for the loop.
 func (p *Port) Unplug(nics []NIC) {
+	p.plugs.Add(p.asking.hangUp)
 	p.Wait()
 	p.env.Failed("remove the plugs", Each(nics, NIC.Remove))
 }
@@ -58,6 +60,13 @@ func (p *Port) Wait() {
 	p.plugs.Wait()
 	p.tunnels.Wait()
 	p.mirroring.Wait()
+}
+
+// continueInLoop is for the end of a job of the plugs worker. If the loop is idle, f runs in this goroutine, and so does the next job.
+func (p *Port) continueInLoop(f func()) {
+	if n := p.env.Node; !n.TryInline(f) {
+		n.Soon(f)
+	}
 }
 
 // Redirect sends the traffic of the guest that runs here through another host, or with NoNode through this host's own network, and
