@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -182,6 +183,34 @@ func TestAnswersEndWithTheProcess(t *testing.T) {
 		p.answers(p.listen(owner).Issue(1)[0])
 		filters := spaces.Sh(p.T, "tc -n hf-echoes filter show dev br0 ingress")
 		require.Equal(p, 1, strings.Count(filters, "holdfast-barriers"), filters)
+	})
+}
+
+// CAP_BPF is enough to answer, but listing the maps takes CAP_SYS_ADMIN.
+func TestNoResponderThatWithdrawAllCannotFind(t *testing.T) {
+	spaces.Need(t)
+	runtime.LockOSThread() // the thread ends with the test
+	header, sets := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, [2]unix.CapUserData{}
+	require.NoError(t, unix.Capget(&header, &sets[0]))
+	sets[0].Effective &^= 1 << unix.CAP_SYS_ADMIN
+	require.NoError(t, unix.Capset(&header, &sets[0]))
+
+	require.NoError(t, WithdrawAll(owner))
+	_, err := NewResponder(owner)
+	require.ErrorIs(t, err, os.ErrPermission)
+}
+
+func TestWithdrawalGoesPastMissingTickets(t *testing.T) {
+	onPair(t, func(p *pair) {
+		r := p.listen(owner)
+		tickets := r.Issue(5)
+		for _, i := range []int{0, 2, 4} {
+			require.NoError(p, r.tickets.Delete(tickets[i].question))
+		}
+		p.answers(tickets[3])
+		require.NoError(p, r.Withdraw(tickets))
+		p.isSilent(tickets[1])
+		p.isSilent(tickets[3])
 	})
 }
 

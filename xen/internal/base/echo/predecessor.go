@@ -21,7 +21,7 @@ func WithdrawAll(owner string) error {
 		case errors.Is(err, os.ErrNotExist), errors.Is(err, unix.ENOSYS):
 			return nil
 		case errors.Is(err, os.ErrPermission):
-			return nil // an earlier process was not allowed to use BPF either
+			return nil // NewResponder has refused an earlier process with these rights
 		case err != nil:
 			return fmt.Errorf("list the BPF maps: %w", err)
 		}
@@ -29,6 +29,20 @@ func WithdrawAll(owner string) error {
 			return fmt.Errorf("BPF map %d: %w", id, err)
 		}
 	}
+}
+
+// checkListed fails if WithdrawAll could not open a map, which takes more rights than creating it.
+func checkListed(m *ebpf.Map) error {
+	info, err := m.Info()
+	if err != nil {
+		return err
+	}
+	id, _ := info.ID() // without one the lookup fails
+	again, err := ebpf.NewMapFromID(id)
+	if err != nil {
+		return err
+	}
+	return again.Close()
 }
 
 func emptyIfNamed(id ebpf.MapID, name string) error {

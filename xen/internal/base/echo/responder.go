@@ -30,6 +30,9 @@ func NewResponder(owner string) (*Responder, error) {
 	if err != nil {
 		return nil, fmt.Errorf("create a BPF map: %w", err)
 	}
+	if err := checkListed(tickets); err != nil {
+		return nil, errors.Join(fmt.Errorf("look up a BPF map, as the next process would have to: %w", err), tickets.Close())
+	}
 	return &Responder{owner: owner, tickets: tickets, listeners: map[netip.AddrPort]*listener{}}, nil
 }
 
@@ -59,12 +62,15 @@ func (r *Responder) Issue(count int) []Ticket {
 
 // Withdraw deletes the tickets of one Issue. A question that arrives after it has succeeded gets no answer. It does not block.
 func (r *Responder) Withdraw(tickets []Ticket) error {
-	if len(tickets) == 0 {
-		return nil
-	}
-	questions, _ := columns(tickets)
-	if _, err := r.tickets.BatchDelete(questions, nil); err != nil {
-		return fmt.Errorf("delete tickets from the kernel: %w", err)
+	for questions, _ := columns(tickets); len(questions) > 0; {
+		deleted, err := r.tickets.BatchDelete(questions, nil)
+		switch {
+		case errors.Is(err, ebpf.ErrKeyNotExist) && deleted < len(questions):
+			deleted++ // the kernel stops at one that it does not have
+		case err != nil:
+			return fmt.Errorf("delete tickets from the kernel: %w", err)
+		}
+		questions = questions[deleted:]
 	}
 	return nil
 }
