@@ -50,17 +50,18 @@ func TestOutputLease(t *testing.T) {
 	ok("exec", "a", "holdfast settings output-lease=on")
 	t.Run("Bridge", func(t *testing.T) {
 		p := pool(t, 0)
-		p.testLease(p.guest.Config())
+		p.testSuccession(p.guest.Config(), p.awaitLease)
 	})
 	t.Run("OpenVSwitch", func(t *testing.T) {
 		p := pool(t, 1)
 		p.must("a", plainSwitch)
 		p.must("b", plainSwitch)
-		p.testLease(strings.ReplaceAll(p.guest.Config(), "bridge=xenbr0,script=vif-lab", "bridge=sw0,script=vif-openvswitch"))
+		p.testSuccession(strings.ReplaceAll(p.guest.Config(), "bridge=xenbr0,script=vif-lab", "bridge=sw0,script=vif-openvswitch"), p.awaitLease)
 	})
 }
 
-func (p *probePool) testLease(config string) {
+// testSuccession fails a guest over twice. await returns when a host releases the guest's output in the way that is being tested.
+func (p *probePool) testSuccession(config string, await func(host string)) {
 	p.Cleanup(func() {
 		if p.Failed() {
 			p.saveLogs()
@@ -69,17 +70,17 @@ func (p *probePool) testLease(config string) {
 	p.put("a", "/etc/xen/db.cfg", config)
 	p.must("a", "xl create /etc/xen/db.cfg && holdfast protect db ha --when-ready --within 10m")
 
-	p.awaitLease("a")
+	await("a")
 	p.fault("isolate a keep-lan")
 	p.requireSilenceBeforeSuccessor("a")
 	p.fault("heal-all")
 
-	p.awaitLease("b")
+	await("b")
 	p.must("b", "kill -STOP $(pidof holdfastd)")
 	p.requireSilenceBeforeSuccessor("b")
 	p.must("b", "kill -CONT $(pidof holdfastd)")
 
-	p.awaitLease("a")
+	await("a")
 	p.must("a", "holdfast stop db --timeout 0s && holdfast forget db --confirm db")
 }
 
