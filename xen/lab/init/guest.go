@@ -10,6 +10,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"holdfast/xen/internal/testbed/probe"
 	"holdfast/xen/lab/agent"
 	"holdfast/xen/lab/service"
 )
@@ -21,7 +22,7 @@ const deviceWait = 10 * time.Second
 // disk, if it has one, is holdfast.disk. It serves the registers, or holdfast.service with programs from the disk
 // holdfast.root. With holdfast.dirty it keeps rewriting so many MiB of its memory. With holdfast.probe its disk has a file system,
 // and it also runs package probe. With holdfast.cache=off it turns the write cache of its emulated disk off.
-// With holdfast.machine it also tells its clock and its VM Generation ID.
+// With holdfast.machine it also tells its clock and its VM Generation ID. With holdfast.downloads it also serves the probe's downloads.
 func runGuest() error {
 	if err := loadModules(bootModules); err != nil {
 		return err
@@ -55,6 +56,11 @@ func runGuest() error {
 	if option("holdfast.probe", "") != "" {
 		var err error
 		if disk, err = startProbe(disk); err != nil {
+			return err
+		}
+	}
+	if option("holdfast.downloads", "") != "" {
+		if err := probe.StartDownloads(); err != nil {
 			return err
 		}
 	}

@@ -18,11 +18,11 @@ const (
 	moreFeatures  = usualFeatures + ",+abm"
 )
 
-// faultSite is the pool of TestComponentFaults.
+// faultSite is the pool of TestComponentFaults and TestInstalledFailovers.
 type faultSite struct{ shellSite }
 
 // prepare takes the steps that no earlier run has taken in the site's folder. They are no subtests, which -run would leave out.
-func (s faultSite) prepare(t *testing.T) {
+func (s faultSite) prepare(t *testing.T, createGuests func(faultSite, *testing.T)) {
 	s.a.features, s.b.features = usualFeatures, usualFeatures
 	s.once(t, "installation", "", s.install)
 	s.once(t, "first-boot", "", s.firstBoot)
@@ -30,14 +30,13 @@ func (s faultSite) prepare(t *testing.T) {
 	s.once(t, "pool", "", s.createPool)
 	s.stopWitness(t)
 	s.startWitness(t)
-	s.once(t, "guests", "", s.createGuests)
+	s.once(t, "guests", "", func(t *testing.T) { createGuests(s, t) })
 
 	patience := cmp.Or(os.Getenv("HOLDFAST_LAB_PATIENCE"), "5")
 	deb := s.extractPackage(t, "holdfast")
 	content, err := os.ReadFile(deb)
 	require.NoError(t, err)
 	s.once(t, "daemons", fmt.Sprintf("%x %s", sha256.Sum256(content), patience), func(t *testing.T) { s.updateDaemons(t, deb, patience) })
-	awaitGuests(t)
 }
 
 // once takes a step unless it was last taken with the same input.

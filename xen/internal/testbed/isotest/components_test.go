@@ -1,9 +1,9 @@
 package isotest
 
 import (
-	"cmp"
 	"fmt"
 	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -51,23 +51,10 @@ var componentFaults = []componentFault{
 }
 
 // TestComponentFaults breaks each component of two installed hosts from outside their daemons, while clients use three guests.
-// If HOLDFAST_SERVERS names a folder, the hosts' disks are kept there, and a later run only copies its image's programs to them.
 func TestComponentFaults(t *testing.T) {
-	iso, kept := os.Getenv("HOLDFAST_ISO"), os.Getenv("HOLDFAST_SERVERS")
-	if iso == "" {
-		t.Skip("HOLDFAST_ISO names no installation image")
-	}
-	require.FileExists(t, guestFile("vmlinuz"), "run TestBuildDatabaseGuest first")
-	t.Setenv("GLIBC_TUNABLES", "glibc.malloc.hugetlb=1") // QEMU spends its time in large tables
-	s := faultSite{newShellSite(iso, cmp.Or(kept, t.TempDir()))}
-	require.NoError(t, os.MkdirAll(s.folder, 0o700))
-	connectServers(t, s.a, s.b)
-	passFrames(t)
-	joinVLAN(t)
-	if kept == "" || !sharesParentsNetwork() {
-		t.Cleanup(func() { s.switchOff(t) })
-	}
-	s.prepare(t)
+	s := newFaultSite(t)
+	s.prepare(t, faultSite.createGuests)
+	awaitGuests(t)
 
 	failed := false
 	for _, row := range componentFaults {
@@ -79,6 +66,30 @@ func TestComponentFaults(t *testing.T) {
 			s.try(t, row)
 		})
 	}
+}
+
+// newFaultSite connects the servers of a test. If HOLDFAST_SERVERS names a folder, their disks are kept there, and a later run only
+// copies its image's programs to them.
+func newFaultSite(t *testing.T) faultSite {
+	iso, kept := os.Getenv("HOLDFAST_ISO"), os.Getenv("HOLDFAST_SERVERS")
+	if iso == "" {
+		t.Skip("HOLDFAST_ISO names no installation image")
+	}
+	require.FileExists(t, guestFile("vmlinuz"), "run TestBuildDatabaseGuest first")
+	t.Setenv("GLIBC_TUNABLES", "glibc.malloc.hugetlb=1") // QEMU spends its time in large tables
+	folder := t.TempDir()
+	if kept != "" {
+		folder = filepath.Join(kept, t.Name())
+	}
+	s := faultSite{newShellSite(iso, folder)}
+	require.NoError(t, os.MkdirAll(s.folder, 0o700))
+	connectServers(t, s.a, s.b)
+	passFrames(t)
+	joinVLAN(t)
+	if kept == "" || !sharesParentsNetwork() {
+		t.Cleanup(func() { s.switchOff(t) })
+	}
+	return s
 }
 
 // sharesParentsNetwork reports whether the network namespace outlasts the test, so that a later run can reach hosts that stay on.

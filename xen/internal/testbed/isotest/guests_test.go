@@ -18,7 +18,7 @@ import (
 	"holdfast/xen/lab/workload"
 )
 
-// guest is an HVM guest of TestComponentFaults. It serves the lab's registers, and answers a write once that is on its disk.
+// guest is an HVM guest of a faultSite. It serves the lab's registers, and answers a write once that is on its disk.
 type guest struct {
 	name, level, address string
 	drivers              string // options of its kernel
@@ -47,10 +47,14 @@ func (g guest) kernelOptions() string {
 }
 
 func (g guest) createOn(t *testing.T, host *server, flags string) {
+	g.createWithNIC(t, host, "rtl8139", flags)
+}
+
+func (g guest) createWithNIC(t *testing.T, host *server, model, flags string) {
 	host.run(t, fmt.Sprintf(`holdfast create %s --disk 16M --memory 192M --when-ready %s
-holdfast config %[1]s --pending | sed -E '/^(vga|usb)/d; s/e1000/rtl8139/' >%[1]s.cfg
+holdfast config %[1]s --pending | sed -E '/^(vga|usb)/d; s/model=e1000/model=%[4]s/' >%[1]s.cfg
 echo '%[3]s' >>%[1]s.cfg
-holdfast config %[1]s --from %[1]s.cfg --restart --timeout 1s --when-ready`, g.name, flags, strings.Join(g.settings(), "\n")))
+holdfast config %[1]s --from %[1]s.cfg --restart --timeout 1s --when-ready`, g.name, flags, strings.Join(g.settings(), "\n"), model))
 }
 
 func (g guest) importOn(t *testing.T, host *server) {
@@ -59,10 +63,12 @@ func (g guest) importOn(t *testing.T, host *server) {
 holdfast import %[1]s.img --name %[1]s --memory 192M --when-ready --set '%s'`, g.name, strings.Join(settings, "' --set '")))
 }
 
-func (g guest) dial(ctx context.Context) (net.Conn, error) {
+func (g guest) dial(ctx context.Context) (net.Conn, error) { return g.dialPort(ctx, service.Port) }
+
+func (g guest) dialPort(ctx context.Context, port int) (net.Conn, error) {
 	// Keepalives find a guest that has rebooted, and must not end a connection that is only interrupted.
 	dialer := net.Dialer{KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: 5 * time.Second, Interval: 5 * time.Second, Count: 120}}
-	return dialer.DialContext(ctx, "tcp", fmt.Sprint(g.address, ":", service.Port))
+	return dialer.DialContext(ctx, "tcp", fmt.Sprint(g.address, ":", port))
 }
 
 // write sets a register that the clients do not use.

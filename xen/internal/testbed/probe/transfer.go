@@ -82,6 +82,12 @@ func (s *Probe) serveDownload(conn io.ReadWriter) {
 	}
 }
 
+// StartDownloads serves DownloadPort alone, for a guest that has no CPU time to spare for the probe's checks.
+func StartDownloads() error {
+	s := &Probe{}
+	return s.listen(DownloadPort, s.serveDownload)
+}
+
 func (s *Probe) serveUpload(conn io.ReadWriter) {
 	if t := s.openTransfer(conn); t != nil {
 		s.Fail(t.Receive(conn))
