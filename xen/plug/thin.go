@@ -36,3 +36,10 @@ func (p *Plug) ThinAcks(on bool) error {
 	p.thinner = thinner
 	return nil
 }
+
+// Streamed is thinning.Thinner.Streamed. It is 0 without ThinAcks.
+func (p *Plug) Streamed() uint64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.thinner.Streamed()
+}

@@ -10,7 +10,7 @@
 //	                  table of connections ◄──► Thinner, at each mark and release
 //
 // In a download the guest sends. At a release the Thinner knows which bytes leave, and the client's ACKs in the middle of them are
-// dropped. The one for the last byte passes, and so does every ACK after the next release of that connection's data.
+// dropped. The one for the last byte passes, and so does every ACK after two more releases of that connection's data.
 //
 // In an upload the guest acknowledges, and nobody knows which ACK will be the last of the epoch. The first one passes. Each further one
 // replaces its predecessor in the table, and Mark puts the newest into the plug. It then leaves at the same moment as without thinning.

@@ -1,6 +1,7 @@
 package thinning
 
 import (
+	"fmt"
 	"slices"
 	"unsafe"
 
@@ -59,7 +60,8 @@ func fromGuest(shared *ebpf.Map) asm.Instructions {
 func toGuest(shared *ebpf.Map) asm.Instructions {
 	return slices.Concat(
 		parseIP(), parseTCP(), findSlot(shared, tcpDestinationPort, tcpSourcePort),
-		noteSYN(atUpload), readAck(atDownload), requirePlainAck(pass), dropWithinRelease(), verdicts())
+		noteSYN(atUpload), readAck(atDownload), requirePlainAck(pass),
+		dropWithinRelease(0), dropWithinRelease(1), asm.Instructions{asm.Ja.Label(pass)}, verdicts())
 }
 
 // verdicts ends a program. A packet that passes goes on to the device's other filters, and a dropped one counts as no error.
@@ -81,6 +83,7 @@ func noteSYN(stream int16) asm.Instructions {
 			asm.JEq.Imm(asm.R1, 0, "no SYN"),
 			asm.Mov.Imm(asm.R1, 0),
 			asm.StoreMem(regSlot, stream+atReleased, asm.R1, asm.DWord),
+			asm.StoreMem(regSlot, stream+atReleased+8, asm.R1, asm.DWord),
 			asm.StoreImm(regSlot, stream+atMode, passAll, asm.Word),
 			asm.StoreMem(regSlot, stream+atKey, regKey, asm.DWord),
 		},
@@ -158,38 +161,42 @@ func requirePlainAck(otherwise string) asm.Instructions {
 		asm.Instructions{asm.JNE.Imm(asm.R1, timestamps, otherwise), label("plain")})
 }
 
-// dropWithinRelease drops a client's ACK that lies strictly within the released span, with two exceptions. The first one beyond the middle
-// passes, so that the guest goes on if the end of the burst is lost or slow. So does the first in the tail, whose last ACK may be delayed.
-func dropWithinRelease() asm.Instructions {
-	const length, previous, threshold = asm.R1, asm.R2, asm.R3
+// dropWithinRelease drops a client's ACK that lies strictly within one of the released spans, with two exceptions. The first one beyond
+// the middle passes, so that the guest goes on if the end of the burst is lost or slow. So does the first in the tail, whose last ACK may
+// be delayed. It continues with an ACK outside the span.
+func dropWithinRelease(index int16) asm.Instructions {
+	const length, previous, threshold, ack = asm.R1, asm.R2, asm.R3, asm.R5
+	tail, outside := fmt.Sprint("tail ", index), fmt.Sprint("outside ", index)
 	passIfCrossed := func(next string) asm.Instructions {
 		return asm.Instructions{
 			asm.JSGE.Reg32(previous, threshold, next),
-			asm.JSGE.Reg32(regAck, threshold, pass),
+			asm.JSGE.Reg32(ack, threshold, pass),
 		}
 	}
 	return slices.Concat(
 		asm.Instructions{
 			// Both ACKs become offsets in the span.
-			asm.LoadMem(length, regSlot, atDownload+atReleased, asm.DWord),
+			asm.LoadMem(length, regSlot, atDownload+atReleased+8*index, asm.DWord),
 			asm.Mov.Reg(asm.R4, length),
 			asm.RSh.Imm(asm.R4, 32),
 			asm.LoadMem(previous, asm.RFP, varPreviousAck, asm.DWord),
 			asm.Sub.Reg32(previous, asm.R4),
-			asm.Sub.Reg32(regAck, asm.R4),
-			asm.JSLE.Imm32(regAck, 0, pass),
-			asm.JSGE.Reg32(regAck, length, pass),
+			asm.Mov.Reg32(ack, regAck),
+			asm.Sub.Reg32(ack, asm.R4),
+			asm.JSLE.Imm32(ack, 0, outside),
+			asm.JSGE.Reg32(ack, length, outside),
 
 			asm.Mov.Reg32(threshold, length),
 			asm.RSh.Imm32(threshold, 1),
 		},
-		passIfCrossed("tail"),
+		passIfCrossed(tail),
 		asm.Instructions{
-			asm.LoadMem(asm.R4, regSlot, atDownload+atTail, asm.Word).WithSymbol("tail"),
+			asm.LoadMem(asm.R4, regSlot, atDownload+atTail, asm.Word).WithSymbol(tail),
 			asm.Mov.Reg32(threshold, length),
 			asm.Sub.Reg32(threshold, asm.R4),
 		},
-		passIfCrossed(drop))
+		passIfCrossed(drop),
+		asm.Instructions{asm.Ja.Label(drop), label(outside)})
 }
 
 // withholdAck keeps the guest's ACK in the slot, in place of the one before. A segment that passes makes that one obsolete too.

@@ -35,9 +35,20 @@ type stream struct {
 	syn    [longestTCPHeader]byte
 
 	// The Thinner writes these.
-	released atomic.Uint64 // of a download: a packed span, within which ACKs are dropped
-	tail     atomic.Uint32 // of a download: the bytes at the end of that span whose ACK the receiver may delay
-	mode     atomic.Uint32 // of an upload
+	released [2]atomic.Uint64 // of a download: the newest packed spans, within which ACKs are dropped
+	tail     atomic.Uint32    // of a download: the bytes at the end of a span whose ACK the receiver may delay
+	mode     atomic.Uint32    // of an upload
+}
+
+// release notes what has left of a download. The span before it stays, because overlapping checkpoints can be released faster than the
+// client acknowledges. An empty span clears both: it may stand for retransmissions, whose ACKs must pass.
+func (s *stream) release(newest span) {
+	before := s.released[0].Load()
+	if newest.length == 0 {
+		before = 0
+	}
+	s.released[1].Store(before)
+	s.released[0].Store(newest.pack())
 }
 
 // The modes of an upload.

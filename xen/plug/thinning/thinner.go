@@ -70,17 +70,42 @@ func (t *Thinner) Withholds() bool {
 	if t == nil {
 		return false
 	}
+	for index := range t.mayHaveChanged {
+		if t.slots[index].withheld.state.Load() != empty {
+			return true
+		}
+	}
+	return false
+}
+
+// Streamed returns how many bytes the guest's growing downloads have sent since the last Mark, whether they are thinned or not. It
+// leaves out short replies, and streams that have reached their speed.
+func (t *Thinner) Streamed() (bytes uint64) {
+	if t == nil {
+		return 0
+	}
+	for index := range t.mayHaveChanged {
+		s, g := &t.slots[index].download, &t.connections[index].download
+		sameConnection := g.key == s.key.Load() && s.opened.Load() == 0
+		if sent := s.sent.Load() - g.position; sameConnection && g.growing() && g.bulk && sent >= g.mss {
+			bytes += uint64(sent)
+		}
+	}
+	return bytes
+}
+
+// mayHaveChanged yields the slots that the next Mark will look at, and their neighbours.
+func (t *Thinner) mayHaveChanged(yield func(index int) bool) {
 	for word := range t.changed {
 		if t.changed[word].Load() == 0 {
 			continue
 		}
 		for i := range 8 {
-			if t.slots[8*word+i].withheld.state.Load() != empty {
-				return true
+			if !yield(8*word + i) {
+				return
 			}
 		}
 	}
-	return false
 }
 
 // follow brings g up to date with a stream's SYN, and reports whether both are about the same connection.
@@ -146,7 +171,7 @@ func (t *Thinner) Release(marks int) {
 	for ; marks > 0 && len(t.epochs) >= marks; t.epochs = t.epochs[1:] {
 		for _, b := range t.epochs[0] {
 			if s := &t.slots[b.slot].download; s.key.Load() == b.key {
-				s.released.Store(b.span.pack())
+				s.release(b.span)
 			}
 		}
 	}
@@ -172,7 +197,7 @@ func (t *Thinner) Drop() {
 func (t *Thinner) forget(takeWithheld func(index int)) {
 	for index := range t.slots {
 		s := &t.slots[index]
-		s.download.released.Store(0)
+		s.download.release(span{})
 		s.upload.mode.Store(passAll)
 		takeWithheld(index)
 	}

@@ -47,6 +47,16 @@ func TestTheLastAckOfAnEpochDoesNotWaitForTheNext(t *testing.T) {
 	})
 }
 
+func TestAcksThatTheNextReleaseOvertakesAreThinned(t *testing.T) {
+	onRig(t, func(r *rig) {
+		s := r.open(path{}, linuxSYN)
+		s.send(20)
+		s.send(40)
+		s.acknowledge(0, 60*mss)
+		require.Equal(t, []uint32{10 * mss, 18 * mss, 20 * mss, 40 * mss, 58 * mss, 60 * mss}, s.arrived())
+	})
+}
+
 // The end of a burst is lost, so the client has nothing to report in a SACK.
 func TestAcksOfRetransmissionsPass(t *testing.T) {
 	onRig(t, func(r *rig) {
@@ -219,12 +229,38 @@ func TestThinningEndsWhenAStreamStopsGrowing(t *testing.T) {
 	onRig(t, func(r *rig) {
 		for _, p := range bothWays {
 			s := r.open(p, linuxSYN)
-			for _, segments := range []int{10, 20, 8, 40, 80, 86, 92, 98} {
+			for _, segments := range []int{10, 20, 8, 40, 20, 30, 30, 80, 86, 92, 98, 98, 98, 98} {
 				require.LessOrEqual(t, len(s.round(segments)), 3, "%+v: %d segments", p, segments)
 			}
 			s.round(104)
 			require.Len(t, s.round(30), 30)
 			require.Len(t, s.round(60), 60, "it does not begin again")
+		}
+	})
+}
+
+func TestStreamedCountsOnlyBulkData(t *testing.T) {
+	onRig(t, func(r *rig) {
+		for name, syn := range map[string]layers.TCP{"thinned": linuxSYN, "not thinned": {SYN: true, Window: 65535}} {
+			s := r.open(path{}, syn)
+			afterSending := func(segments uint32) uint64 {
+				for range segments {
+					s.transmit(true, s.frame(true, layers.TCP{ACK: true, Seq: s.start + s.sent}, mss))
+					s.sent += mss
+				}
+				defer s.checkpoint()
+				return r.Streamed()
+			}
+			require.Zero(t, afterSending(2), "%s: a short reply", name)
+			require.Zero(t, afterSending(10), "%s: the first window", name)
+			require.EqualValues(t, 20*mss, afterSending(20), name)
+			require.Zero(t, r.Streamed(), "%s: after the mark", name)
+			afterSending(2)
+			require.Zero(t, afterSending(2), "%s: short replies again", name)
+			for range fullCredit {
+				afterSending(20)
+			}
+			require.Zero(t, afterSending(20), "%s: a steady stream", name)
 		}
 	})
 }

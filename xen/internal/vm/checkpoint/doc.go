@@ -24,7 +24,8 @@
 // That decides:
 //
 //   - whether a checkpoint cleans the log or leaves the hot pages in it (hot.go), and when pages are sent ahead (ahead.go);
-//   - for how long a busy guest runs on before a checkpoint, and what the engine is told of the cost of an epoch (pace.go);
+//   - for how long a guest that is busy or in the middle of a burst of TCP data runs on before a checkpoint, and what
+//     the engine is told of the cost of an epoch (pace.go);
 //   - Status.SpeedShare.
 //
 // # Throttling

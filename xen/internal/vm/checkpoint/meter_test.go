@@ -76,7 +76,7 @@ func (g *modelGuest) KeepLog(func(int, bool) bool) {}
 
 // metered returns a copier that measures the guest.
 func metered(t *testing.T, g *modelGuest) *copier {
-	c := NewSource(t.Context(), Config{}, nil).copier
+	c := NewSource(t.Context(), Config{}, &recordedGuest{}).copier
 	g.at = time.Now()
 	c.meter.begin(g, func() (cpu time.Duration) {
 		g.do(func() { cpu = g.daemon })

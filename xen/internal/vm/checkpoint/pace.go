@@ -35,14 +35,16 @@ const (
 	longestTurn = 500 * time.Millisecond
 	// turnSteps is how often the guest is looked at in a turn.
 	turnSteps = 8
+	// burstTurns is how many times the cost of its last checkpoint a guest may take to finish a burst of TCP data.
+	burstTurns = 4
 )
 
 // awaitTurn lets a busy guest work for as long as its last checkpoint has kept it from working. So back-to-back checkpoints leave it
 // half of its time, and carry the replies to all requests that have arrived, not just the first one. A guest that has nothing more to
 // do is captured at once.
 func (c *copier) awaitTurn() {
-	owed := min(c.pace.owed, longestTurn)
-	step, end := max(owed/turnSteps, leastTurn), time.Now().Add(min(2*owed, longestTurn))
+	owed, began := min(c.pace.owed, longestTurn), time.Now()
+	step, end := max(owed/turnSteps, leastTurn), began.Add(min(2*owed, longestTurn))
 	total, busy := c.meter.measure()
 	for busy && total.since(c.pace.began).useful()+leastTurn <= owed && time.Now().Before(end) && !c.throttle.near.Load() {
 		if !c.sleep(step) {
@@ -53,7 +55,23 @@ func (c *copier) awaitTurn() {
 		d := total.since(before)
 		busy = d.running >= d.wall/2 || busy && d.running >= d.wall/4 // a timer tick makes an idle guest runnable too
 	}
+	if c.awaitBurst(step, began.Add(min(burstTurns*owed, longestTurn))) {
+		total, _ = c.meter.measure()
+	}
 	c.pace.began = total
+}
+
+// awaitBurst lets the guest send all that its TCP windows allow, and reports whether it has waited. Such a guest looks idle, because it
+// mostly waits for dom0 to take its packets. But a window grows only if it gets filled, which a checkpoint in mid-burst prevents.
+func (c *copier) awaitBurst(step time.Duration, end time.Time) (waited bool) {
+	for before := uint64(0); time.Now().Before(end) && !c.throttle.near.Load(); waited = true {
+		streamed := c.guest.Streamed()
+		if streamed == before || !c.sleep(step) {
+			break
+		}
+		before = streamed
+	}
+	return waited
 }
 
 // sleep waits, and reports whether the instance still runs.

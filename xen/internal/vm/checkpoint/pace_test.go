@@ -52,6 +52,42 @@ func TestBusyGuestGetsItsTurnBeforeACheckpoint(t *testing.T) {
 	}
 }
 
+// streamingGuest sends a byte in each microsecond, until its burst ends.
+type streamingGuest struct {
+	recordedGuest
+	began time.Time
+	burst time.Duration
+}
+
+func (g *streamingGuest) Streamed() uint64 {
+	return uint64(min(time.Since(g.began), g.burst).Microseconds())
+}
+
+func TestCheckpointWaitsForTheEndOfABurst(t *testing.T) {
+	const ms = time.Millisecond
+	for name, tc := range map[string]struct {
+		owed, burst, want time.Duration
+		near              bool
+	}{
+		"no stream":                 {owed: 80 * ms},
+		"a burst":                   {owed: 80 * ms, burst: 36 * ms, want: 50 * ms},
+		"a burst without an end":    {owed: 80 * ms, burst: time.Hour, want: burstTurns * 80 * ms},
+		"replies wait only so long": {owed: 400 * ms, burst: time.Hour, want: longestTurn},
+		"near the limit":            {owed: 80 * ms, burst: time.Hour, near: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := metered(t, &modelGuest{work: time.Microsecond, state: blocked})
+				c.guest, c.pace.owed = &streamingGuest{began: time.Now().Add(-ms), burst: tc.burst}, tc.owed
+				c.throttle.near.Store(tc.near)
+				began := time.Now()
+				c.awaitTurn()
+				require.Equal(t, tc.want, time.Since(began))
+			})
+		})
+	}
+}
+
 // A longer epoch spreads the cost of a hot set. For pages that are written once it only makes the next reply wait longer.
 func TestEpochCostCountsOnlyWhatALongerEpochSaves(t *testing.T) {
 	for name, tc := range map[string]struct{ workingSet, want int }{"hot set": {50_000, 50_000}, "stream": {1 << 30, 4096}} {

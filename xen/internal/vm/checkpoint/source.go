@@ -41,6 +41,8 @@ type Guest interface {
 	EndEpoch(mark bool) (said [][][]byte, err error)
 	// Marks returns how many unreleased marks its output can have.
 	Marks() int
+	// Streamed returns how many bytes its growing TCP streams have sent in this epoch, or 0 if that is not known.
+	Streamed() uint64
 	// BeginEpoch is called just before the guest resumes.
 	BeginEpoch()
 	// Ended reports whether the guest has crashed or shut down, which its host then notices by itself.

@@ -72,6 +72,7 @@ func (g *recordedGuest) GoOn() error {
 	return nil
 }
 
+func (g *recordedGuest) Streamed() uint64                         { return 0 }
 func (g *recordedGuest) Marks() int                               { return 2 }
 func (g *recordedGuest) BeginEpoch()                              { g.record("hold disk requests") }
 func (g *recordedGuest) Ended() bool                              { return g.ended }

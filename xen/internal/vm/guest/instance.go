@@ -248,6 +248,9 @@ func (i *instance) EndEpoch(mark bool) (said [][][]byte, err error) {
 
 func (i *instance) Marks() int { return guestnet.Marks(i.nics) }
 
+// Streamed implements checkpoint.Guest.
+func (i *instance) Streamed() uint64 { return guestnet.Streamed(i.nics) }
+
 func (i *instance) BeginEpoch() {
 	if i.vm.volume != nil {
 		i.vm.volume.BeginEpoch()

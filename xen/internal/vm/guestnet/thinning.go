@@ -17,3 +17,18 @@ func (o *Output) updateThinning() {
 		env.Failed("thin the ACKs of the guest's streams", Each(o.nics, func(nic AckThinner) error { return nic.ThinAcks(on) }))
 	})
 }
+
+// StreamCounter is a NIC that can tell, without a system call, how many bytes the guest's growing TCP streams have sent since the last mark.
+type StreamCounter interface {
+	Streamed() uint64
+}
+
+// Streamed returns the sum of what the NICs have counted. Any goroutine may call it.
+func Streamed(nics []NIC) (bytes uint64) {
+	for _, nic := range nics {
+		if counter, is := nic.(StreamCounter); is {
+			bytes += counter.Streamed()
+		}
+	}
+	return bytes
+}
