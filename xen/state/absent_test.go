@@ -36,12 +36,15 @@ func TestPageIsSentWholeAfterItWasAbsent(t *testing.T) {
 		p.Add(9, content)
 		e.Encode(nil, &p, 0)
 		p.AddAbsent(absent)
-		e.EncodeAbsent(nil, &p, 0)
-		b, _ := e.Encode(nil, &p, 0)
-		c, err := Decode(b)
-		require.NoError(t, err)
-		page := make([]byte, PageBytes)
-		c.Apply(0, page)
-		require.Equal(t, content, page)
+		for range 2 { // the second time, the range is one that was empty before
+			e.EncodeAbsent(nil, &p, 0)
+			b, _ := e.Encode(nil, &p, 0)
+			c, err := Decode(b)
+			require.NoError(t, err)
+			require.Equal(t, Frame(7), c.Frames[0])
+			page := make([]byte, PageBytes)
+			c.Apply(0, page)
+			require.Equal(t, content, page)
+		}
 	}
 }

@@ -1,6 +1,9 @@
 package state
 
-import "bytes"
+import (
+	"bytes"
+	"slices"
+)
 
 // deltaCache keeps pages as the receiver has them, as the bases of deltas. The zero value keeps none.
 //
@@ -14,12 +17,16 @@ type deltaCache struct {
 	hand     int    // the next place in ring to be considered for eviction
 	misses   int    // since the last admission to a full cache
 	batch    uint64 // counts calls of claim
+	// empty are the last ranges that were forgotten, and have had no entry since. Nearly every checkpoint repeats the same few.
+	empty []Range
 }
 
 const (
 	admitEvery = 8
 	// maxBypass is how many times in a row a page that keeps changing whole is sent without a look at the cache.
 	maxBypass = 16
+	// mostEmpty bounds deltaCache.empty.
+	mostEmpty = 8
 )
 
 // cachedPage is one frame's entry. Between two calls of claim it belongs to the goroutine that encodes the frame.
@@ -70,6 +77,7 @@ func (c *deltaCache) admit(f Frame, recurring bool) *cachedPage {
 	if c.capacity == 0 || Shared(f) {
 		return nil
 	}
+	c.empty = slices.DeleteFunc(c.empty, func(r Range) bool { return r.First <= f && f < r.End })
 	if len(c.ring) < c.capacity {
 		entry := &cachedPage{frame: f, place: len(c.ring)}
 		c.ring, c.index[f] = append(c.ring, entry), entry
@@ -111,6 +119,12 @@ func (c *deltaCache) remove(entry *cachedPage) {
 
 // forget has the frames of a range sent whole the next time: the twin gives up their content.
 func (c *deltaCache) forget(r Range) {
+	if slices.Contains(c.empty, r) {
+		return
+	}
+	if c.empty = append(c.empty, r); len(c.empty) > mostEmpty {
+		c.empty = slices.Delete(c.empty, 0, 1)
+	}
 	if r.End-r.First < Frame(len(c.ring)) {
 		for f := r.First; f < r.End; f++ {
 			if entry := c.index[f]; entry != nil {
