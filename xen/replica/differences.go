@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 
@@ -32,6 +33,10 @@ type machineEncoder struct {
 func (e *machineEncoder) encode(m *state.Machine) *state.Machine {
 	last, differences := lasting(&e.last), lasting(&e.differences)
 	for i, field := range lasting(m) {
+		if bytes.Equal(*last[i], *field) { // as the devices' state mostly is
+			*differences[i] = state.NoDifferences(*differences[i])
+			continue
+		}
 		*differences[i] = state.AppendDifferences((*differences[i])[:0], *last[i], *field)
 		*last[i] = append((*last[i])[:0], *field...)
 	}
@@ -61,17 +66,17 @@ func (r *Receiver) reserveApplied(ctx context.Context, a *arrival) error {
 	if err != nil {
 		return err
 	}
-	var bytes int64
+	var size int64
 	for _, field := range lasting(&m) {
-		bytes += state.AppliedBytes(*field)
+		size += state.AppliedBytes(*field)
 	}
-	if bytes > largestPart {
-		return fmt.Errorf("%w: a machine of %d bytes", ErrPart, bytes)
+	if size > largestPart {
+		return fmt.Errorf("%w: a machine of %d bytes", ErrPart, size)
 	}
-	if err := r.reserve(ctx, bytes); err != nil {
+	if err := r.reserve(ctx, size); err != nil {
 		return err
 	}
-	a.reserved += bytes
+	a.reserved += size
 	return nil
 }
 

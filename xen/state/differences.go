@@ -40,6 +40,9 @@ func AppendDifferences(b, before, after []byte) []byte {
 	return b
 }
 
+// NoDifferences shortens the differences that have led to a version to those between that version and itself, which spares a new checksum.
+func NoDifferences(previous []byte) []byte { return previous[:min(len(previous), differencesHead)] }
+
 func pagesIn(length int) int { return (length + PageBytes - 1) / PageBytes }
 
 // pageOf returns the i-th page of b. If b ends before the page does, it is completed with zeros in padded.
