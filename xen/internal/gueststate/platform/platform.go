@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"sync/atomic"
 
 	"holdfast/xen/hypercall"
@@ -61,12 +62,23 @@ var (
 
 // description is state.Machine.Platform, as JSON. Later versions add fields.
 type description struct {
-	Leaves []byte            `json:"cpuid"`
-	MSRs   []byte            `json:"msr"`
+	processor
+	settings
+}
+
+// processor never changes, and is most of a description. So each side codes it only once, as all that precedes settingsKey.
+type processor struct {
+	Leaves []byte `json:"cpuid"`
+	MSRs   []byte `json:"msr"`
+}
+
+type settings struct {
 	Params map[uint32]uint64 `json:"params"`
 	TSC    hypercall.TSC     `json:"tsc"`
 	Target string            `json:"target,omitempty"` // KiB
 }
+
+const settingsKey = `"params":`
 
 func targetPath(d hypercall.Domain) string { return fmt.Sprintf("/local/domain/%d/memory/target", d) }
 
@@ -84,7 +96,8 @@ type Source struct {
 	xen    Xen
 	store  Store
 	domain hypercall.Domain
-	known  description
+	head   []byte // the beginning of each description, with the processor
+	known  settings
 
 	targets atomic.Int32 // written since NewTargets was called last
 	unwatch func() error
@@ -96,7 +109,12 @@ func NewSource(x Xen, store Store, d hypercall.Domain) (*Source, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Source{xen: x, store: store, domain: d, known: description{Leaves: policy.Leaves, MSRs: policy.MSRs, Params: map[uint32]uint64{}}}
+	s := &Source{xen: x, store: store, domain: d, known: settings{Params: map[uint32]uint64{}}}
+	whole, err := json.Marshal(description{processor: processor{policy.Leaves, policy.MSRs}})
+	if err != nil {
+		return nil, err
+	}
+	s.head, _, _ = bytes.Cut(whole, []byte(settingsKey))
 	if err := readParams(x, d, s.known.Params, constant); err != nil {
 		return nil, err
 	}
@@ -136,7 +154,11 @@ func (s *Source) Take() (_ []byte, err error) {
 	if s.known.TSC, err = s.xen.TSC(s.domain); err != nil {
 		return nil, err
 	}
-	return json.Marshal(&s.known)
+	object, err := json.Marshal(&s.known)
+	if err != nil {
+		return nil, err
+	}
+	return slices.Concat(s.head, object[len("{"):]), nil
 }
 
 // Target gives a guest's platform to a domain that has never run. It is not safe for concurrent use.
@@ -145,11 +167,12 @@ type Target struct {
 	store  Store
 	domain hypercall.Domain
 	has    description
+	head   []byte // the beginning of a description with the processor that it has
 }
 
 // NewTarget reads the domain's own parameters.
 func NewTarget(x Xen, store Store, d hypercall.Domain) (*Target, error) {
-	t := &Target{xen: x, store: store, domain: d, has: description{Params: map[uint32]uint64{}}}
+	t := &Target{xen: x, store: store, domain: d, has: description{settings: settings{Params: map[uint32]uint64{}}}}
 	for _, indices := range [][]uint32{mutable, constant, rings} {
 		if err := readParams(x, d, t.has.Params, indices); err != nil {
 			return nil, err
@@ -178,14 +201,21 @@ func (t *Target) Configure(platform []byte) error {
 		return nil
 	}
 	var want description
-	if err := json.Unmarshal(platform, &want); err != nil {
+	unread := platform
+	if rest, known := bytes.CutPrefix(platform, t.head); known && len(t.head) > 0 {
+		want.processor, unread = t.has.processor, slices.Concat([]byte("{"), rest)
+	}
+	if err := json.Unmarshal(unread, &want); err != nil {
 		return fmt.Errorf("domain %d: the description of the guest's platform is damaged: %w", t.domain, err)
 	}
 	if !bytes.Equal(want.Leaves, t.has.Leaves) || !bytes.Equal(want.MSRs, t.has.MSRs) {
 		if err := t.xen.SetPolicy(t.domain, hypercall.Policy{Leaves: want.Leaves, MSRs: want.MSRs}); err != nil {
 			return err
 		}
-		t.has.Leaves, t.has.MSRs = want.Leaves, want.MSRs
+		t.has.processor, t.head = want.processor, nil
+		if head, _, found := bytes.Cut(platform, []byte(settingsKey)); found {
+			t.head = bytes.Clone(head)
+		}
 	}
 	if err := t.setParams(want.Params); err != nil {
 		return err
