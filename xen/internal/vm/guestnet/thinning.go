@@ -8,7 +8,7 @@ type AckThinner interface {
 	ThinAcks(on bool) error
 }
 
-// updateThinning makes the NICs follow the VM's level. Barriers are too short and too even to mislead TCP.
+// updateThinning makes the NICs follow the VM's level. Barriers mislead TCP only if their length varies by over 4 ms, as in the lab.
 func (o *Output) updateThinning() {
 	env := o.port.env
 	c := env.Config()
