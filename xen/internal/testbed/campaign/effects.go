@@ -327,16 +327,26 @@ func (w *world) mustMoveBack(resume *operation, host model.NodeID) (vms []string
 	return vms
 }
 
+// powerDownRecord is part of the log's document about a power-down.
+type powerDownRecord struct {
+	Phase string                  `json:"phase"`
+	VMs   []model.VMID            `json:"vms"`
+	Boots map[model.NodeID]string `json:"boots"` // of the hosts that power off
+}
+
+func (w *world) powerDown() (record powerDownRecord) {
+	text := cmp.Or(w.stored.document(model.DocumentKey{Number: node.DocumentPowerDown}), "{}")
+	if json.Unmarshal([]byte(text), &record) != nil {
+		record.Phase = "unreadable"
+	}
+	return record
+}
+
 // effectOfCancelledPowerDown demands that the log has no power-down any more, and that the VMs which it stopped are switched on.
 func (w *world) effectOfCancelledPowerDown() func() bool {
 	var stopped []model.VMID
 	return func() bool {
-		var record struct {
-			Phase string       `json:"phase"`
-			VMs   []model.VMID `json:"vms"`
-		}
-		text := cmp.Or(w.stored.document(model.DocumentKey{Number: node.DocumentPowerDown}), "{}")
-		if json.Unmarshal([]byte(text), &record) != nil || record.Phase != "" {
+		if record := w.powerDown(); record.Phase != "" {
 			stopped = record.VMs // a stop takes its VM off this list
 			return false
 		}

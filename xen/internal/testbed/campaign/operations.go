@@ -177,6 +177,13 @@ func (w *world) awaitsAdmission(c pool.Config) bool {
 	return slices.ContainsFunc(w.machines, func(m *machine) bool { return m.number() == c.Primary && m.awaitsAdmission() })
 }
 
+// isPoweringOff reports whether a VM is off, and a power-down will power its host off. That host counts as lost some seconds before.
+func (w *world) isPoweringOff(c pool.Config) bool {
+	record := w.powerDown()
+	_, goes := record.Boots[c.Primary]
+	return goes && record.Phase == "down" && c.Off
+}
+
 func (w *world) checkOutcome(op *operation) {
 	w.say("operation %s on %q ends as %v %s", op.Command, op.Vm+op.Member, op.State, op.Code)
 	if planted.On(planted.DaemonFalseRedundant) {
@@ -195,6 +202,7 @@ func (w *world) checkOutcome(op *operation) {
 		w.checkDeletionWarns(op)
 	case !w.undisturbed(op):
 	case state == v1.Operation_NOT_KNOWN && op.Code == "NO_ANSWER" && w.awaitsAdmission(op.configs[op.Vm]):
+	case state == v1.Operation_NOT_KNOWN && op.Code == "NO_ANSWER" && op.Command == "stop" && w.isPoweringOff(op.configs[op.Vm]):
 	case state == v1.Operation_CANCELLED, op.Code == "OUTCOME_UNKNOWN", state == v1.Operation_NOT_KNOWN && op.Code == "NO_ANSWER":
 		w.violate(RuleUntrue, "%s has ended as %v, although nothing has disturbed it: %s", op, state, op.Text)
 	case op.Command == "drill" || op.Command == "test_recovery": // a rehearsal can take place, and fail
