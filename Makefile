@@ -72,9 +72,9 @@ SUDO       ?= sudo
 INSTALL_TOOLS = SUDO='$(SUDO)' GO='$(GO)' sh .ci/install-tools
 CONSOLE     = xen/internal/web/console
 NPM         = $(TOOLS)/npm/node_modules
-MAILPIT     = github.com/axllent/mailpit@v1.33.1
+MAILPIT     = github.com/axllent/mailpit@v1.35.1
 # A shell command that ends a recipe which lacks the tool $(1): with success, unless HOLDFAST_REQUIRE_TOOLS is 1.
-LACKS       = { echo "make $@: SKIPPED: $(1) is not installed; run make test-deps"; [ "$$HOLDFAST_REQUIRE_TOOLS" != 1 ]; exit; }
+LACKS       = { echo "make $@: SKIPPED: $(1) is not installed"; [ "$$HOLDFAST_REQUIRE_TOOLS" != 1 ]; exit; }
 # What the lab needs beyond Go, by the names of Debian's packages.
 LAB_PACKAGES = qemu-system-x86 debian-archive-keyring dpkg e2fsprogs xz-utils zstd
 # What compiling the emulator with AVX needs besides.
@@ -90,7 +90,7 @@ export GOGC ?= 400
 # With the same flags, programs, tests and linters share one build of each package, also between checkouts.
 export GOFLAGS += -trimpath
 export CGO_ENABLED ?= 0
-NFPM        = github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.48.0
+NFPM        = github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.49.2
 # The packages that make package builds: their names, formats and version, and the processors that they are for.
 PACKAGES   ?= holdfast holdfast-witness
 FORMATS    ?= deb rpm
@@ -259,7 +259,7 @@ browser-bench: ## measure the time from an action to the console's screen
 	$(GO) test $(LIGHT) -run '^$$' -bench . -benchtime 20x -tags browser ./xen/internal/testbed/try/browser
 
 script-test: ## test the console's script in Node.js
-	@command -v node >/dev/null || $(call LACKS,Node); node --test $(CONSOLE)/test/*.js
+	@command -v node >/dev/null || $(call LACKS,Node.js 26); node --test $(CONSOLE)/test/*.js
 
 script-lint: ## check the types of the console's script
 	@command -v npm >/dev/null || $(call LACKS,npm); \
@@ -358,7 +358,7 @@ workload-bench: build ## measure xz, iperf3, fio, pgbench and Redis in a Debian 
 clean: ## remove what the other targets wrote
 	rm -rf bin out
 
-test-deps: debian-test-deps $(NPM) $(TOOLS)/bin/mailpit $(TOOLS)/bin/promtool $(TOOLS)/bin/ovs-vsctl $(TOOLS)/bin/ifup ## install what tests need: Chromium, Node, npm packages, Mailpit, mandoc, promtool, Open vSwitch, restic, NUT
+test-deps: debian-test-deps $(NPM) $(TOOLS)/bin/mailpit $(TOOLS)/bin/promtool $(TOOLS)/bin/ovs-vsctl $(TOOLS)/bin/ifup ## install what tests need: Chromium, npm packages, Mailpit, mandoc, promtool, Open vSwitch, restic, NUT
 
 debian-test-deps:
 	@$(INSTALL_TOOLS) test-packages

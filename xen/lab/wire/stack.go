@@ -124,14 +124,13 @@ func newIP(cfg *StackConfig, link *endpoint, clock tcpip.Clock) (*stack.Stack, e
 	if err := ip.CreateNIC(nicID, link); err != nil {
 		return nil, errors.New(err.String())
 	}
-	address := tcpip.ProtocolAddress{Protocol: ipv4.ProtocolNumber, AddressWithPrefix: tcpip.AddressWithPrefix{
-		Address: tcpip.AddrFrom4(cfg.Address.Addr().As4()), PrefixLen: cfg.Address.Bits()}}
+	address := tcpip.ProtocolAddress{Protocol: ipv4.ProtocolNumber, AddressWithPrefix: cfg.Address}
 	if err := ip.AddProtocolAddress(nicID, address, stack.AddressProperties{}); err != nil {
 		return nil, errors.New(err.String())
 	}
-	routes := []tcpip.Route{{Destination: address.AddressWithPrefix.Subnet(), NIC: nicID}}
+	routes := []tcpip.Route{{Destination: cfg.Address.Masked(), NIC: nicID}}
 	if cfg.Gateway.IsValid() {
-		routes = append(routes, tcpip.Route{Destination: header.IPv4EmptySubnet, Gateway: tcpip.AddrFrom4(cfg.Gateway.As4()), NIC: nicID})
+		routes = append(routes, tcpip.Route{Destination: header.IPv4EmptySubnet, Gateway: cfg.Gateway, NIC: nicID})
 	}
 	ip.SetRouteTable(routes)
 	return ip, nil
