@@ -50,6 +50,7 @@ func TestDecodeErrors(t *testing.T) {
 		{"too many", op(good) + good + "\n", "f:3:1: found `{\"process\":0"},
 		{"trailing", op(good + "x"), "found more text after the object"},
 		{"broken", op(`{"process":0,,}`), "f:2:14: found broken JSON"},
+		{"broken value", op(`{"process":[1,x]}`), "f:2:15: found broken JSON"},
 		{"not UTF-8", op("{\"process\":\"\xff\"}"), "f:2: found bytes that are not UTF-8"},
 		{"unknown member", op(`{"process":0,"colour":1}`), `f:2:14: found member "colour"`},
 		{"letter case", op(`{"Process":0}`), `found member "Process"`},

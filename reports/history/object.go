@@ -87,7 +87,7 @@ func jsonProblem(line []byte, dec *json.Decoder, err error) error {
 	case errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF):
 		return &problem{len(line) + 1, "the end of the line", "the rest of the JSON object in the same line; the file may be truncated"}
 	case errors.As(err, &syntax):
-		return &problem{max(1, int(dec.InputOffset())+1), "broken JSON (" + syntax.Error() + ")", "a JSON object"}
+		return &problem{max(1, int(syntax.Offset)), "broken JSON (" + syntax.Error() + ")", "a JSON object"}
 	default:
 		return &problem{int(dec.InputOffset()) + 1, "broken JSON (" + err.Error() + ")", "a JSON object"}
 	}
