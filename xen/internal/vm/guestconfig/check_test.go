@@ -13,12 +13,12 @@ import (
 )
 
 const (
-	uuid = "6e1a6e0c-9f9c-4a7b-8f2e-3b1c5d7e9f01"
-	mac  = "00:16:3e:00:00:01"
+	guestUUID = "6e1a6e0c-9f9c-4a7b-8f2e-3b1c5d7e9f01"
+	mac       = "00:16:3e:00:00:01"
 )
 
 func TestCheck(t *testing.T) {
-	runs := hypervisor.Traits{UUID: uuid, MACs: []string{mac}, Memory: 1024 << 20}
+	runs := hypervisor.Traits{UUID: guestUUID, MACs: []string{mac}, Memory: 1024 << 20}
 	pv, small := runs, runs
 	pv.Paravirtual, small.Memory = true, 512<<20
 	const card = "vif = [ 'bridge=xenbr0' ]\n"
@@ -29,7 +29,7 @@ func TestCheck(t *testing.T) {
 		want         string // empty: it can be protected
 	}{
 		{"as it should be", "memory = 1024\n" + card, model.LevelFT, &runs, ""},
-		{"all said", "memory = 1024\nmaxmem = 1024\nuuid = '" + uuid + "'\nvif = ['mac=00:16:3E:00:00:01']\npci = []\n", model.LevelFT, &runs, ""},
+		{"all said", "memory = 1024\nmaxmem = 1024\nuuid = '" + guestUUID + "'\nvif = ['mac=00:16:3E:00:00:01']\npci = []\n", model.LevelFT, &runs, ""},
 		{"PV", card, model.LevelFT, &pv, "is a PV guest"},
 		{"PV at ha", card, model.LevelHA, &pv, ""},
 		{"PV, not running", "", model.LevelFT, nil, "is a PV guest"},
@@ -113,11 +113,11 @@ func TestComplete(t *testing.T) {
 	config := "name = 'db'\nvif = [ 'bridge=xenbr0', 'mac=00:16:3e:00:00:07,bridge=b', '' ]"
 	g, err := XL(nil).Parse(hypervisor.Definition{Name: "db", Config: config})
 	require.NoError(t, err)
-	g.Running = &hypervisor.Traits{UUID: uuid, MACs: []string{mac, "00:16:3e:00:00:07", "00:16:3e:00:00:09"}}
+	g.Running = &hypervisor.Traits{UUID: guestUUID, MACs: []string{mac, "00:16:3e:00:00:07", "00:16:3e:00:00:09"}}
 	whole := XL(nil).Complete(g)
 	c, err := xlcfg.Parse(whole.Config)
 	require.NoError(t, err)
-	require.Equal(t, uuid, c.Text("uuid"))
+	require.Equal(t, guestUUID, c.Text("uuid"))
 	require.Equal(t, []string{"mac=" + mac + ",bridge=xenbr0", "mac=00:16:3e:00:00:07,bridge=b", "mac=00:16:3e:00:00:09"}, c["vif"])
 
 	g, err = XL(nil).Parse(whole)
@@ -128,7 +128,7 @@ func TestComplete(t *testing.T) {
 	require.NoError(t, err)
 	c, err = xlcfg.Parse(XL(nil).Complete(g).Config)
 	require.NoError(t, err)
-	require.Len(t, c.Text("uuid"), len(uuid))
+	require.Len(t, c.Text("uuid"), len(guestUUID))
 	for _, card := range c["vif"] {
 		address, said := xlcfg.Option(card, "mac")
 		require.True(t, said)

@@ -18,7 +18,7 @@ vif = [ 'bridge=lan' ]
 `
 
 func startedTraits() *hypervisor.Traits {
-	return &hypervisor.Traits{UUID: uuid, MACs: []string{mac}, Memory: 1024 << 20, Hardware: &hypervisor.Hardware{
+	return &hypervisor.Traits{UUID: guestUUID, MACs: []string{mac}, Memory: 1024 << 20, Hardware: &hypervisor.Hardware{
 		Type: "hvm", MaxMemoryMiB: 1024, VCPUs: 2, MaxVCPUs: 2,
 		Disks: []hypervisor.AttachedDisk{{Name: "hda", Target: "/dev/vg/db", Format: "raw"}, {Name: "hdc", Target: "/inserted.iso", Format: "raw", CD: true, ReadOnly: true}},
 		NICs:  []hypervisor.AttachedNIC{{Bridge: "lan", DefaultVLAN: true}},
@@ -125,7 +125,7 @@ func TestConfigurationBeyondTheLimitsIsRefused(t *testing.T) {
 func TestCompleteTakesNICsFromTheRunningGuest(t *testing.T) {
 	g, err := ParseNew(XL(nil), "db", "name = 'db'\nvif = [ 'devid=1,mac=,bridge=lan', 'devid=0,bridge=lan' ]")
 	require.NoError(t, err)
-	g.Running = &hypervisor.Traits{UUID: uuid, MACs: []string{mac, "00:16:3e:00:00:02"}, Hardware: &hypervisor.Hardware{
+	g.Running = &hypervisor.Traits{UUID: guestUUID, MACs: []string{mac, "00:16:3e:00:00:02"}, Hardware: &hypervisor.Hardware{
 		NICs: []hypervisor.AttachedNIC{{VLAN: "1", DefaultVLAN: true}, {ID: 1, VLAN: "30"}},
 	}}
 	c, err := xlcfg.Parse(XL(nil).Complete(g).Config)

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"uuid"
 
 	"holdfast/engine/model"
 	"holdfast/xen/hypervisor"
@@ -15,7 +16,7 @@ import (
 func (xl) Complete(s *Spec) hypervisor.Definition {
 	d := s.Definition
 	if s.UUID == "" {
-		id := newUUID()
+		id := uuid.NewV4().String()
 		if s.Running != nil {
 			id = s.Running.UUID
 		}
@@ -45,13 +46,6 @@ func (s *Spec) nicIdentity(nic NIC) (mac, vlans string) {
 		vlans = attached[i].VLAN
 	}
 	return s.Running.MACs[i], vlans
-}
-
-// newUUID returns a random UUID (version 4).
-func newUUID() string {
-	b := randomBytes(16)
-	b[6], b[8] = b[6]&0x0f|0x40, b[8]&0x3f|0x80
-	return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:])
 }
 
 // newMAC returns a random address from the range for Xen's guests.

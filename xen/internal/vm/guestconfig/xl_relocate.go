@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"uuid"
 
 	"holdfast/xen/xlcfg"
 )
@@ -41,7 +42,7 @@ func (x xl) Relocate(config string, r Relocation) (string, error) {
 		for i := range vifs {
 			vifs[i] = xlcfg.SetOption(vifs[i], "mac", newMAC())
 		}
-		config += "uuid = " + xlcfg.Quote(newUUID()) + "\n" + xlList("vif", vifs)
+		config += "uuid = " + xlcfg.Quote(uuid.NewV4().String()) + "\n" + xlList("vif", vifs)
 	}
 	if !slices.Equal(disks, c["disk"]) {
 		config += xlList("disk", disks)

@@ -19,7 +19,7 @@ func TestDiff(t *testing.T) {
 
 	for edit, want := range map[string][]string{
 		"# a comment\nmemory=\"1024\"":                                 nil,
-		"uuid = '" + uuid + "'":                                        nil,
+		"uuid = '" + guestUUID + "'":                                   nil,
 		"vif = [ 'vlan=30, bridge=lan,mac=" + mac + "' ]":              nil,
 		"disk = [ '/dev/vg/db,raw,hda,rw', 'vdev=hdc,devtype=cdrom' ]": nil,
 
