@@ -90,7 +90,7 @@ export GOGC ?= 400
 # With the same flags, programs, tests and linters share one build of each package, also between checkouts.
 export GOFLAGS += -trimpath
 export CGO_ENABLED ?= 0
-NFPM        = github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.49.2
+NFPM        = github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.49.1
 # The packages that make package builds: their names, formats and version, and the processors that they are for.
 PACKAGES   ?= holdfast holdfast-witness
 FORMATS    ?= deb rpm
