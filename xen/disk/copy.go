@@ -60,7 +60,8 @@ type Copy struct {
 	unblinding busy // of extents, not of blocks
 
 	referee Referee // may be nil
-	judging busy    // the blocks about which it is being asked; taken before busy
+	saver   *Saver
+	judging busy // the blocks about which it is being asked; taken before busy
 
 	mu    sync.Mutex
 	blind model.Bitmap // extents whose sums count for nothing: those that the last loss of power found in the write intent

@@ -249,6 +249,19 @@ func (j *journal) epoch() (e epoch, whole bool, err error) {
 }
 
 func (j *journal) copyTo(c *Copy, n int64) error {
+	if err := c.SaveBeforeReplay(func(visit WriteVisitor) error { return j.eachWrite(n, visit) }); err != nil {
+		return err
+	}
+	return j.eachWrite(n, func(sector uint64, sectors uint32, data []byte) error {
+		if data == nil {
+			return c.Discard(sector, sectors, false)
+		}
+		return c.Write(sector, data, false)
+	})
+}
+
+// eachWrite visits the writes in the first n bytes of the file, in order.
+func (j *journal) eachWrite(n int64, visit WriteVisitor) error {
 	var head [writeHead]byte
 	for r := io.NewSectionReader(j.d, marks.HeadBytes, n); ; {
 		if _, err := io.ReadFull(r, head[:]); err == io.EOF {
@@ -258,7 +271,7 @@ func (j *journal) copyTo(c *Copy, n int64) error {
 		}
 		sector, length := binary.LittleEndian.Uint64(head[:]), binary.LittleEndian.Uint32(head[8:])
 		if length&discardBit != 0 {
-			if err := c.Discard(sector, length&^discardBit, false); err != nil {
+			if err := visit(sector, length&^discardBit, nil); err != nil {
 				return err
 			}
 			continue
@@ -267,7 +280,7 @@ func (j *journal) copyTo(c *Copy, n int64) error {
 		if _, err := io.ReadFull(r, data); err != nil {
 			return err
 		}
-		if err := c.Write(sector, data, false); err != nil {
+		if err := visit(sector, length/Sector, data); err != nil {
 			return err
 		}
 	}

@@ -121,9 +121,24 @@ func replay(p disk.Place, c *disk.Copy, s state) error {
 		return err
 	}
 	if err = s.write(j.stateFile); err == nil { // if its sync has failed, it is only in the page cache
+		err = c.SaveBeforeReplay(j.eachSealed)
+	}
+	if err == nil {
 		err = j.Apply()
 	}
 	return errors.Join(err, j.Close())
+}
+
+// eachSealed visits the sealed entries, in order.
+func (j *Journal) eachSealed(visit disk.WriteVisitor) error {
+	_, _, err := scan(&j.records, j.state.From, j.state.To, math.MaxUint64, func(e *Entry) error {
+		data, err := j.check(e)
+		if err != nil {
+			return err
+		}
+		return visit(e.Sector, e.Count, data)
+	})
+	return err
 }
 
 // discard replaces a damaged journal with an empty one.

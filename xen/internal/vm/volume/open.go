@@ -153,6 +153,8 @@ type opener struct {
 	owner  claim.Owner
 	claims *claim.Table
 	access *claim.Access
+	// replaySaver is that of the Volume.
+	replaySaver func(*geometry) *disk.Saver
 
 	baselinePath string
 	record       openRecord
@@ -192,6 +194,7 @@ func (o *opener) open(r *role) (*disk.Copy, *model.CopyRecord, error) {
 	}
 	o.place.Beside, o.changesDecided = false, false // the write-intent log and the record have that now
 	o.env.Failed("remove the baseline of the copy", disk.DropBaseline(o.place))
+	c.SetSaver(o.replaySaver(&r.geometry))
 	if err := errors.Join(o.held.Replay(c), o.held.Settle(c, false), recovery.Replay(o.place, c)); err != nil {
 		if errors.Is(err, recovery.ErrDamaged) {
 			err = errors.Join(err, o.markMixed())

@@ -106,10 +106,26 @@ func (v *Volume) saveOwn(g *geometry, contradicted, others []disk.Version) error
 func (v *Volume) mayBeUnrecorded(g *geometry, proof *model.Proof) func(at int64) bool {
 	isResync := proof != nil && proof.Copy != nil
 	isFirstCopy := isResync && proof.Copy.Partial && len(proof.Copy.History) == 0
+	if !isResync || isFirstCopy {
+		return func(int64) bool { return false }
+	}
+	return v.mayBeLeftOutOfImage(g)
+}
+
+// mayBeLeftOutOfImage returns a test for the bytes on devices that an image can leave out, and that no operator has given up.
+func (v *Volume) mayBeLeftOutOfImage(g *geometry) func(at int64) bool {
 	givenUp := v.opener.record.get().GivenUp
 	return func(at int64) bool {
 		d, _ := g.locate(at)
-		return isResync && !isFirstCopy && d.isOutside(v.store.cfg.Folder) && !slices.Contains(givenUp, d.file)
+		return d.isOutside(v.store.cfg.Folder) && !slices.Contains(givenUp, d.file)
+	}
+}
+
+// replaySaver saves what the replay of a journal overwrites on such devices.
+func (v *Volume) replaySaver(g *geometry) *disk.Saver {
+	return &disk.Saver{
+		MayBeNewer: v.mayBeLeftOutOfImage(g),
+		Save:       func(contradicted, others []disk.Version) { _ = v.saveOwn(g, contradicted, others) }, // it reports a failure
 	}
 }
 
