@@ -140,13 +140,14 @@ func (w *world) awaitsUnavailableBlock() bool {
 }
 
 // checkUndoIsIntact demands that some host has each block of the snapshot in which a replacement has kept a VM's disks.
+// As in checkRotted, a saved version counts if the guest may have been left with the bad one.
 func (w *world) checkUndoIsIntact(r *replacement) {
 	s := w.snapshotOf(r.op)
 	if !w.hasRotted || s == nil || s.destroyed || s.mayBeGone() {
 		return
 	}
 	for _, x := range s.state[firstDisk] {
-		if x != nil && !slices.ContainsFunc(w.snapshotImages(s, w.members), x.isIntactIn) {
+		if x != nil && !slices.ContainsFunc(w.snapshotImages(s, w.members), x.isIntactIn) && !w.isSavedForGuest(x) {
 			w.violate(RuleLost, "%v went on, although no host has %v intact in %v", r.op, x, s)
 		}
 	}
