@@ -21,7 +21,7 @@ const (
 // power cut, and the VM must boot then even if there is no room for them.
 type Saver struct {
 	MayBeNewer func(at int64) bool
-	Save       func(contradicted, others []Version)
+	Save       func([]Version)
 }
 
 // SetSaver must precede the replay of journals. Without it, SaveBeforeReplay does nothing.
@@ -35,17 +35,8 @@ func (c *Copy) SaveBeforeReplay(eachWrite func(WriteVisitor) error) error {
 	if c.saver == nil || len(c.outside) == 0 {
 		return nil
 	}
-	var contradicted, others []Version
+	var unsaved []Version
 	seen := map[int64]bool{}
-	collect := func(list, found []Version) []Version {
-		for _, v := range found {
-			if !seen[v.At] && c.saver.MayBeNewer(v.At) {
-				seen[v.At] = true
-				list = append(list, Version{v.At, bytes.Clone(v.Data)}) // or it would keep its whole step in memory
-			}
-		}
-		return list
-	}
 	err := eachWrite(func(sector uint64, sectors uint32, data []byte) error {
 		for done, total := int64(0), int64(sectors)*Sector; done < total; done += replayStep {
 			at, size := int64(sector)*Sector+done, min(total-done, replayStep)
@@ -56,16 +47,21 @@ func (c *Copy) SaveBeforeReplay(eachWrite func(WriteVisitor) error) error {
 			if err != nil {
 				return err
 			}
-			contradicted, others = collect(contradicted, bad), collect(others, doubtful)
-			if len(contradicted)+len(others) >= mostUnsaved {
-				c.saver.Save(contradicted, others)
-				contradicted, others = nil, nil
+			for _, v := range append(bad, doubtful...) {
+				if !seen[v.At] {
+					seen[v.At] = true
+					unsaved = append(unsaved, Version{v.At, bytes.Clone(v.Data)}) // or it would keep its whole step in memory
+				}
+			}
+			if len(unsaved) >= mostUnsaved {
+				c.saver.Save(unsaved)
+				unsaved = nil
 			}
 		}
 		return nil
 	})
 	if err == nil {
-		c.saver.Save(contradicted, others)
+		c.saver.Save(unsaved)
 	}
 	return err
 }

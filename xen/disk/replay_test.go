@@ -53,7 +53,7 @@ func TestReplaySavesWhatNoChecksumVouchesFor(t *testing.T) {
 			var saved []Version
 			c.SetSaver(&Saver{
 				MayBeNewer: c.isOutside,
-				Save:       func(contradicted, others []Version) { saved = append(append(saved, contradicted...), others...) },
+				Save:       func(versions []Version) { saved = append(saved, versions...) },
 			})
 			h = &Held{Place: p}
 			defer h.Close()
