@@ -98,9 +98,9 @@ func TestDamagedCopiesAreKept(t *testing.T) {
 func TestSurveyFindsDataWithoutWriting(t *testing.T) {
 	const claims = "/var/lib/holdfast/claims.json"
 	for want, files := range map[string]storagetest.Files{
-		`ext4 "my data"`:            {"/notes": ""},
-		"Holdfast's copies of db":   {"/var/lib/holdfast/disks/db/record": ""},
-		"Holdfast's copies of mail": {claims: `{"claims":[{"vm":"mail","state":"held","path":"/srv/mail.img"}]}`, "/srv/mail.img": ""},
+		`ext4 "my data"`:                                         {"/notes": ""},
+		"Holdfast's copies of db":                                {"/var/lib/holdfast/disks/db/record": ""},
+		"Holdfast's copies of mail":                              {claims: `{"claims":[{"vm":"mail","state":"held","path":"/srv/mail.img"}]}`, "/srv/mail.img": ""},
 		`ext4 "my data" (its list of VMs' disks cannot be read)`: {claims: "{"},
 		"a Holdfast system (may hold disks of VMs)":              {"/var/lib/holdfast/identity.json": "", "/srv/vms/copies/db/marks": ""},
 	} {
