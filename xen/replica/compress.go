@@ -25,8 +25,13 @@ const (
 // appendBlock appends one compressed block.
 func appendBlock(b, block []byte) []byte {
 	b = slices.Grow(b, 4+maxBlockBytes)
-	packed := s2.Encode(b[len(b)+4:cap(b)], block)
+	packed := encodeS2(b[len(b)+4:cap(b)], block)
 	return binary.LittleEndian.AppendUint32(b, uint32(len(packed)))[:len(b)+4+len(packed)]
+}
+
+func encodeS2(room, block []byte) []byte {
+	//lint:ignore SA1019 Its successor MinLZ has another format, which members of the released version cannot read.
+	return s2.Encode(room, block)
 }
 
 // readBlocks fills body from compressed blocks. A block never gets more room than its place in body.

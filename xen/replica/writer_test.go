@@ -195,7 +195,7 @@ func compressedPart(kind partKind, size int, block []byte) []byte {
 }
 
 func TestDamagedCompressedParts(t *testing.T) {
-	empty := s2.Encode(nil, make([]byte, 4)) // a part without pages
+	empty := encodeS2(nil, make([]byte, 4)) // a part without pages
 	serve := func(agreed bool, part []byte) error {
 		_, r := newTwin()
 		r.Compress = agreed
@@ -218,8 +218,8 @@ func TestDamagedCompressedParts(t *testing.T) {
 // Whatever a sender writes, the Receiver does not panic, and gives all memory back.
 func FuzzReceiver(f *testing.F) {
 	body, _ := new(state.Encoder).Encode(nil, noisyPages(2, 20, 1), 0)
-	f.Add(compressedPart(partCopy, len(body), s2.Encode(nil, body)))
-	f.Add(compressedPart(partPages, len(body), s2.Encode(nil, body)))
+	f.Add(compressedPart(partCopy, len(body), encodeS2(nil, body)))
+	f.Add(compressedPart(partPages, len(body), encodeS2(nil, body)))
 	f.Add([]byte{5, 0, 0, 0, byte(partPages), 0, 0, 0, 0, 3, 0, 0, 0, byte(partMachine), 0, 0})
 	f.Fuzz(func(t *testing.T, stream []byte) {
 		host := budget.New(4 << 20)

@@ -113,7 +113,7 @@ func TestAnnouncementIsBelievedAtOnce(t *testing.T) {
 		all, err := s.ip.Neighbors(nicID, ipv4.ProtocolNumber)
 		require.Nil(t, err)
 		for _, n := range all {
-			if n.Addr == tcpip.AddrFrom4([4]byte{10, 0, 0, last}) {
+			if n.Addr == netip.AddrFrom4([4]byte{10, 0, 0, last}) {
 				return n.LinkAddr, true
 			}
 		}
@@ -138,7 +138,7 @@ func TestAnnouncementIsBelievedAtOnce(t *testing.T) {
 	require.False(t, ok, "it is at another place, so it is asked for anew")
 
 	_, terr := v.hosts[0].udp.Write(bytes.NewReader([]byte("hello")), tcpip.WriteOptions{To: &tcpip.FullAddress{
-		NIC: nicID, Addr: tcpip.AddrFrom4([4]byte{10, 0, 0, 77}), Port: 1}})
+		NIC: nicID, Addr: netip.AddrFrom4([4]byte{10, 0, 0, 77}), Port: 1}})
 	require.Nil(t, terr)
 	s.believe(Announcement(mac(9), netip.MustParseAddr("10.0.0.77")))
 	at, ok = known(77)

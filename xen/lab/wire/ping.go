@@ -34,7 +34,7 @@ func (s *Stack) Ping(ctx context.Context, to netip.Addr) (time.Duration, error) 
 	request.SetType(header.ICMPv4Echo)
 	request.SetSequence(1) // the endpoint fills in identifier and checksum
 	begin := time.Now()
-	if err := send(ep, request, tcpip.FullAddress{NIC: nicID, Addr: tcpip.AddrFrom4(to.As4())}); err != nil {
+	if err := send(ep, request, tcpip.FullAddress{NIC: nicID, Addr: to}); err != nil {
 		return 0, fmt.Errorf("ping %v: %w", to, err)
 	}
 	for {

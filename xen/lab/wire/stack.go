@@ -163,7 +163,7 @@ func (s *Stack) believe(f []byte) {
 	}
 	for _, n := range neighbours {
 		// One without an address is just being asked; packets wait for its answer.
-		if n.Addr == tcpip.AddrFrom4(who) && n.LinkAddr != "" && n.LinkAddr != tcpip.LinkAddress(at[:]) {
+		if n.Addr == netip.AddrFrom4(who) && n.LinkAddr != "" && n.LinkAddr != tcpip.LinkAddress(at[:]) {
 			s.ip.RemoveNeighbor(nicID, ipv4.ProtocolNumber, n.Addr)
 		}
 	}
@@ -249,7 +249,7 @@ func full(address string, empty bool) (tcpip.FullAddress, error) {
 	if err != nil || !ip.Is4() {
 		return a, fmt.Errorf("found %q, expected an IPv4 address: the stack has no names", host)
 	}
-	a.Addr = tcpip.AddrFrom4(ip.As4())
+	a.Addr = ip
 	return a, nil
 }
 

@@ -77,7 +77,7 @@ func newVirtual(t *testing.T, limits link.Limits) *virtual {
 		h.ip, err = newIP(&cfg, h.link, v.clock)
 		require.NoError(t, err)
 		t.Cleanup(h.ip.Destroy)
-		h.addr = tcpip.FullAddress{NIC: nicID, Addr: tcpip.AddrFrom4(cfg.Address.Addr().As4()), Port: 7}
+		h.addr = tcpip.FullAddress{NIC: nicID, Addr: cfg.Address.Addr(), Port: 7}
 		var wq waiter.Queue
 		var terr tcpip.Error
 		h.udp, terr = h.ip.NewEndpoint(udp.ProtocolNumber, ipv4.ProtocolNumber, &wq)

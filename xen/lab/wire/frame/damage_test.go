@@ -7,6 +7,7 @@ import (
 	"github.com/gopacket/gopacket"
 	"github.com/gopacket/gopacket/layers"
 	"github.com/stretchr/testify/require"
+	"gvisor.dev/gvisor/pkg/tcpip"
 	"gvisor.dev/gvisor/pkg/tcpip/checksum"
 	"gvisor.dev/gvisor/pkg/tcpip/header"
 	"pgregory.net/rapid"
@@ -56,7 +57,7 @@ func sums(f []byte) bool {
 			return false
 		}
 		transport, proto = packet[header.IPv6MinimumSize:header.IPv6MinimumSize+int(ip.PayloadLength())], ip.NextHeader()
-		pseudo = header.PseudoHeaderChecksum(ip.TransportProtocol(), ip.SourceAddress(), ip.DestinationAddress(), uint16(len(transport)))
+		pseudo = header.PseudoHeaderChecksum(tcpip.TransportProtocolNumber(ip.NextHeader()), ip.SourceAddress(), ip.DestinationAddress(), uint16(len(transport)))
 	}
 	switch proto {
 	case protoICMP:
