@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"net"
+	"slices"
 	"time"
 
 	"holdfast/engine/model"
@@ -17,10 +18,16 @@ type peer struct {
 	// announced are the addresses that the member's machine says it has. They take precedence over the listed ones,
 	// because a member that moved cannot update the pool's log before it is reached. Zero: it has announced none.
 	announced [model.NumLinks]string
-	// connections are the open ones, with the machine at the other end.
-	connections map[*wire]runner.Machine
+	// connections are the open ones, oldest first, so that they are always closed in the same order.
+	connections []peerConnection
 	// refusing are the links on which it has refused this machine, or a stranger has answered, since its last heartbeat there.
 	refusing [model.NumLinks]bool
+}
+
+// peerConnection is a connection, with the machine at its other end.
+type peerConnection struct {
+	wire    *wire
+	machine runner.Machine
 }
 
 // errContested is the reason to hang up on a machine while it is undecided whether that is the member.
@@ -47,7 +54,7 @@ func (n *Net) Know(id model.NodeID, m Member) {
 		p = nil
 	}
 	if p == nil {
-		p = &peer{identity: runner.NewIdentity(n.now(), n.cfg.Takeover), connections: map[*wire]runner.Machine{}}
+		p = &peer{identity: runner.NewIdentity(n.now(), n.cfg.Takeover)}
 		n.peers[id] = p
 	}
 	if p.revoked = false; old.Addresses != m.Addresses {
@@ -99,12 +106,15 @@ func (n *Net) connect(id model.NodeID) {
 
 // disconnect closes the connections with all machines but one; nil: with all.
 func (p *peer) disconnect(keep *runner.Machine) {
-	for w, machine := range p.connections {
-		if keep == nil || machine != *keep {
-			_ = w.Conn.Close() // w.Close would wait for Net.mu
-			delete(p.connections, w)
+	var kept []peerConnection
+	for _, c := range p.connections {
+		if keep != nil && c.machine == *keep {
+			kept = append(kept, c)
+		} else {
+			_ = c.wire.Conn.Close() // wire.Close would wait for Net.mu
 		}
 	}
+	p.connections = kept
 }
 
 // admit decides after a handshake whether the other end is the member whose key it has, and if so tracks the connection
@@ -141,11 +151,11 @@ func (n *Net) admit(id model.NodeID, conn *tls.Conn) error {
 	p.disconnect(&machine)
 	n.connect(id)
 	w := below(conn)
-	p.connections[w] = machine
+	p.connections = append(p.connections, peerConnection{w, machine})
 	w.onClose(func() {
 		n.mu.Lock()
 		defer n.mu.Unlock()
-		delete(p.connections, w)
+		p.connections = slices.DeleteFunc(p.connections, func(c peerConnection) bool { return c.wire == w })
 	})
 	return nil
 }
