@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -67,6 +68,17 @@ func ticketsOf(t *testing.T, m *daemontest.Member) *ebpf.Map {
 	return nil
 }
 
+// questionsOf lists the keys of a map that nobody changes meanwhile. A change reorders its bucket, which an iteration may then never leave.
+func questionsOf(t *testing.T, tickets *ebpf.Map) (questions [][]byte) {
+	var question, answer []byte
+	all := tickets.Iterate()
+	for all.Next(&question, &answer) {
+		questions = append(questions, slices.Clone(question))
+	}
+	require.NoError(t, all.Err())
+	return questions
+}
+
 func isEmpty(t *testing.T, tickets *ebpf.Map) bool {
 	question, err := tickets.NextKeyBytes(nil)
 	require.NoError(t, err)
@@ -123,9 +135,8 @@ func TestUnansweredQuestionsGoToTheDaemon(t *testing.T) {
 	// Wrong answers are as good as none, and leave the secondary able to withdraw its tickets.
 	tickets, acks := ticketsOf(t, p.B), p.B.Counts().Acks
 	p.B.Pause() // or it might replace them meanwhile
-	var question, answer []byte
-	for all := tickets.Iterate(); all.Next(&question, &answer); {
-		require.NoError(t, tickets.Put(question, make([]byte, len(answer))))
+	for _, question := range questionsOf(t, tickets) {
+		require.NoError(t, tickets.Put(question, make([]byte, tickets.ValueSize())))
 	}
 	p.B.Continue()
 	p.A.AskGuest("db")
