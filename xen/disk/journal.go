@@ -43,6 +43,8 @@ type epoch struct {
 	// Bytes is how many follow, and Sum their CRC-32C.
 	Bytes int64  `json:"bytes"`
 	Sum   uint32 `json:"sum"`
+	// Preimages is how many bytes of encoded Preimages follow those.
+	Preimages int64 `json:"preimages,omitempty"`
 }
 
 var table = crc32.MakeTable(crc32.Castagnoli)
@@ -62,7 +64,11 @@ func (j *journal) write(p Place, c *Copy, writes []held, s *spill, wanted func()
 	for i := range writes {
 		size += writeHead + int64(writes[i].data.n)
 	}
-	if err := j.makeRoom(p, size); err != nil {
+	preimages, err := c.preimagesOf(writes)
+	if err != nil {
+		return err
+	}
+	if err := j.makeRoom(p, size+int64(len(preimages))+crc32.Size); err != nil {
 		return err
 	}
 	j.live, j.last = true, held{}
@@ -95,6 +101,12 @@ func (j *journal) write(p Place, c *Copy, writes []held, s *spill, wanted func()
 		return errDiscarded
 	}
 	e := epoch{Made: c.head.Made, Bytes: size - marks.HeadBytes, Sum: sum.Sum32()}
+	if encoded := preimages.Encode(e.Sum); encoded != nil {
+		if _, err := j.d.WriteAt(encoded, size); err != nil {
+			return err
+		}
+		e.Preimages = int64(len(encoded))
+	}
 	if _, err := j.d.WriteAt(marks.EncodeHead(format, e), 0); err != nil {
 		return err
 	}
@@ -104,6 +116,16 @@ func (j *journal) write(p Place, c *Copy, writes []held, s *spill, wanted func()
 	j.last = writes[len(writes)-1]
 	j.last.data = parcel{}
 	return nil
+}
+
+// preimagesOf returns those of an epoch's writes. Discards have none.
+func (c *Copy) preimagesOf(writes []held) (p Preimages, err error) {
+	for i := 0; i < len(writes) && err == nil; i++ {
+		if w := &writes[i]; w.discard == 0 {
+			p, err = c.AddPreimages(p, w.sector, uint32(w.data.n/Sector))
+		}
+	}
+	return p, err
 }
 
 // makeRoom opens the file, or a larger one.
@@ -178,7 +200,7 @@ func (j *journal) replay(p Place, c *Copy) (err error) {
 		return err
 	}
 	if whole && e.Made == c.head.Made {
-		if err := j.copyTo(c, e.Bytes); err != nil {
+		if err := j.copyTo(c, e); err != nil {
 			return err
 		}
 	}
@@ -248,11 +270,16 @@ func (j *journal) epoch() (e epoch, whole bool, err error) {
 	return e, n == e.Bytes && sum.Sum32() == e.Sum, err
 }
 
-func (j *journal) copyTo(c *Copy, n int64) error {
-	if err := c.SaveBeforeReplay(func(visit WriteVisitor) error { return j.eachWrite(n, visit) }); err != nil {
+func (j *journal) copyTo(c *Copy, e epoch) error {
+	preimages, err := io.ReadAll(io.NewSectionReader(j.d, marks.HeadBytes+e.Bytes, e.Preimages))
+	if err != nil {
 		return err
 	}
-	return j.eachWrite(n, func(sector uint64, sectors uint32, data []byte) error {
+	eachWrite := func(visit WriteVisitor) error { return j.eachWrite(e.Bytes, visit) }
+	if err := c.BeforeReplay(DecodePreimages(preimages, e.Sum), eachWrite); err != nil {
+		return err
+	}
+	return eachWrite(func(sector uint64, sectors uint32, data []byte) error {
 		if data == nil {
 			return c.Discard(sector, sectors, false)
 		}

@@ -1,14 +1,26 @@
 package disk
 
 import (
-	"bytes"
+	"errors"
+	"maps"
+	"slices"
 
 	"holdfast/xen/disk/device"
+	"holdfast/xen/disk/sums"
 )
 
 // A journal that was restored from an image is older than a device that the image left out. Replaying it there overwrites later writes,
-// perhaps their only version. So the blocks that it would change on such a device are saved first, unless a checksum or a hint vouches
-// for them.
+// perhaps their only version, and leaves a mixture of two states.
+//
+// Nothing newer than a journal is written while that is valid. So after a power cut, each block that it writes has its preimage or one
+// of the journal's writes. Anything else is a later write, damage, or a write that the device has torn. Only the old data could tell
+// those apart, and reading that before each seal would delay every checkpoint. So all three count as a later write:
+//
+//	the block has                               before it is overwritten
+//	its preimage, or a whole write              nothing happens
+//	a write that covers only a part of it       it is saved
+//	no preimage, or the journal discards it     it is saved, unless a checksum or a hint vouches for it
+//	anything else                               it is saved, and the copy is recorded as lost
 
 const (
 	// replayStep is how many bytes of a write are examined at once. A discard can be as large as the disk.
@@ -17,27 +29,52 @@ const (
 	mostUnsaved = 4096
 )
 
-// Saver supplies an argument of Unvouched, and stores its results. It cannot refuse: the same blocks are unvouched after an ordinary
-// power cut, and the VM must boot then even if there is no room for them.
+// ErrNewerThanJournal is wrapped when a disk seems to have a write that is later than the journal beside it. The copy has been recorded as lost
+// and is unchanged. The next opening replays the journal.
+var ErrNewerThanJournal = errors.New("a disk has blocks that are neither from its journal nor from before it")
+
+// Saver supplies an argument of Unvouched, and stores its results. After an error of Save, the journal is not replayed.
 type Saver struct {
 	MayBeNewer func(at int64) bool
-	Save       func([]Version)
+	Save       func([]Version) error
 }
 
-// SetSaver must precede the replay of journals. Without it, SaveBeforeReplay does nothing.
+// SetSaver must precede the replay of journals. Without it, BeforeReplay does nothing.
 func (c *Copy) SetSaver(s *Saver) { c.saver = s }
 
 // WriteVisitor takes one write of a journal. data is nil for a discard.
 type WriteVisitor func(sector uint64, sectors uint32, data []byte) error
 
-// SaveBeforeReplay saves what a journal is about to overwrite on outside disks. eachWrite must show the visitor all of its writes.
-func (c *Copy) SaveBeforeReplay(eachWrite func(WriteVisitor) error) error {
+// suspects are the blocks that a replay would change, and that nothing vouches for. The value says that one counts as a later write.
+type suspects map[int64]bool
+
+// BeforeReplay examines what a journal is about to overwrite on outside disks, and saves what may be newer. eachWrite must show the
+// visitor all writes of the journal.
+func (c *Copy) BeforeReplay(preimages Preimages, eachWrite func(WriteVisitor) error) error {
 	if c.saver == nil || len(c.outside) == 0 {
 		return nil
 	}
-	var unsaved []Version
-	seen := map[int64]bool{}
-	err := eachWrite(func(sector uint64, sectors uint32, data []byte) error {
+	found := suspects{}
+	if err := eachWrite(c.findSuspects(found, preimages.byBlock())); err != nil || len(found) == 0 {
+		return err
+	}
+	if err := eachWrite(c.explainSuspects(found)); err != nil {
+		return err
+	}
+	hasLaterWrite := slices.Contains(slices.Collect(maps.Values(found)), true)
+	if hasLaterWrite && !c.changedBeside { // before the replay destroys the evidence
+		c.marks.Lose()
+		if err := c.marks.Begin(); err != nil {
+			return err
+		}
+		return ErrNewerThanJournal
+	}
+	return c.saveBlocks(slices.Sorted(maps.Keys(found)))
+}
+
+// findSuspects returns a visitor that fills in found.
+func (c *Copy) findSuspects(found suspects, preimages map[int64]sums.Sum) WriteVisitor {
+	return func(sector uint64, sectors uint32, data []byte) error {
 		for done, total := int64(0), int64(sectors)*Sector; done < total; done += replayStep {
 			at, size := int64(sector)*Sector+done, min(total-done, replayStep)
 			if !c.saver.MayBeNewer(at) || data == nil && device.IsHole(c.data, at, size) {
@@ -48,20 +85,68 @@ func (c *Copy) SaveBeforeReplay(eachWrite func(WriteVisitor) error) error {
 				return err
 			}
 			for _, v := range append(bad, doubtful...) {
-				if !seen[v.At] {
-					seen[v.At] = true
-					unsaved = append(unsaved, Version{v.At, bytes.Clone(v.Data)}) // or it would keep its whole step in memory
+				number := v.At / sums.Block
+				if preimage, isKnown := preimages[number]; !isKnown || !matchesHint(preimage, v.Data) {
+					found[number] = isKnown
 				}
-			}
-			if len(unsaved) >= mostUnsaved {
-				c.saver.Save(unsaved)
-				unsaved = nil
 			}
 		}
 		return nil
-	})
-	if err == nil {
-		c.saver.Save(unsaved)
 	}
-	return err
+}
+
+// explainSuspects returns a visitor that corrects found for the blocks which have one of its writes.
+func (c *Copy) explainSuspects(found suspects) WriteVisitor {
+	numbers := slices.Sorted(maps.Keys(found))
+	return func(sector uint64, sectors uint32, data []byte) error {
+		at := int64(sector) * Sector
+		s, _, _ := c.span(at, int(sectors)*Sector)
+		first, _ := slices.BinarySearch(numbers, s.first)
+		end, _ := slices.BinarySearch(numbers, s.last+1)
+		for _, number := range numbers[first:end] {
+			if _, isSuspect := found[number]; !isSuspect {
+				continue
+			}
+			if data == nil { // a device may show anything after a discard
+				found[number] = false
+				continue
+			}
+			block, err := c.readVersion(number)
+			if err != nil {
+				return err
+			}
+			isCovered := at <= block.At && block.At+int64(len(block.Data)) <= at+int64(len(data))
+			switch {
+			case changes(block, at, len(data), data):
+			case isCovered:
+				delete(found, number)
+			default:
+				found[number] = false
+			}
+		}
+		return nil
+	}
+}
+
+// readVersion returns what the device has in a block, whatever its checksum says.
+func (c *Copy) readVersion(number int64) (Version, error) {
+	v := Version{number * sums.Block, c.blockBuffer(number)}
+	_, err := c.data.ReadAt(v.Data, v.At)
+	return v, err
+}
+
+// saveBlocks hands blocks to the Saver.
+func (c *Copy) saveBlocks(numbers []int64) (err error) {
+	for batch := range slices.Chunk(numbers, mostUnsaved) {
+		versions := make([]Version, len(batch))
+		for i, number := range batch {
+			if versions[i], err = c.readVersion(number); err != nil {
+				return err
+			}
+		}
+		if err := c.saver.Save(versions); err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -82,7 +82,7 @@ var (
 	StaleWhileOff     = define("STALE_WHILE_OFF", "{vm} is off, and its copy on {member} may be out of date.").resolvedBy("start {vm}")
 	CorruptSectors    = define("CORRUPT_SECTORS", "Some sectors of {vm} cannot be read on {member}.")
 	VersionsKept      = define("VERSIONS_KEPT", "{member} keeps another version of some blocks of {vm} in a file, because nothing shows which one is right.")
-	VersionsUnsaved   = define("VERSIONS_UNSAVED", "A repair or resync of {vm} waits, because {member} cannot save the blocks that it would overwrite.")
+	VersionsUnsaved   = define("VERSIONS_UNSAVED", "A repair, a resync or the journal of {vm} waits, because {member} cannot save the blocks that it would overwrite.")
 	DiskChanged       = define("DISK_CHANGED", "The disk of {vm} on {member} was changed from dom0.").resolvedBy("keep-copy {vm} --on HOST")
 	SplitBrain        = define("SPLIT_BRAIN", "The copy of {vm} on {member} has writes that the current copy lacks.").resolvedBy("discard-copy {vm} --on {member}")
 	StaleCopy         = define("STALE_COPY", "The only in-sync copy of {vm}, on {member}, may be out of date.").resolvedBy("force-start {vm} --on HOST")

@@ -121,7 +121,7 @@ func (w *view) memberToDo(m *v1.Member) (items []todo.Item) {
 	kept := w.cfg.Inventory.KeptVersions(id)
 	for _, vm := range slices.Sorted(maps.Keys(kept)) {
 		if why := kept[vm].Unsaved; why != "" {
-			text := fmt.Sprintf("a repair or resync of %s waits, because %s cannot save the blocks that it would overwrite: %s. "+
+			text := fmt.Sprintf("a repair, a resync or the journal of %s waits, because %s cannot save the blocks that it would overwrite: %s. "+
 				"Free space in disks.folder there, or move the files in its .differing elsewhere.", vm, m.Name, why)
 			items = append(items, todo.VersionsUnsaved.Item(vm, m.Name, text))
 		}

@@ -111,32 +111,8 @@ func (w *world) restoreUnnoticed(m *machine, withCopies, withVolumes bool) error
 		}
 	}
 	w.allowSplit()
-	if withCopies && !withVolumes {
-		w.allowOldCheckpoint(m)
-	}
 	m.powerOn()
 	return nil
-}
-
-// allowOldCheckpoint is for a machine whose volumes are newer than its restored checkpoint journals. Replaying those takes their blocks
-// back, so a guest there does not need the writes that have replaced theirs.
-func (w *world) allowOldCheckpoint(m *machine) {
-	journaled := w.onDisks([]*machine{m}, func(m *machine, path string) ([]byte, error) {
-		if filepath.Base(path) != "epoch" {
-			return nil, nil
-		}
-		return allFiles(m, path)
-	})
-	for _, v := range w.vms {
-		v.current.common.keepOnly(func(x *write) bool {
-			for earlier := x.replaces; earlier != nil && !journaled[x]; earlier = earlier.replaces {
-				if journaled[earlier] {
-					return false
-				}
-			}
-			return true
-		})
-	}
 }
 
 // noteUnrecorded finds the writes that only a restored machine has. Its volumes may be newer than the records in its folder for copies,

@@ -120,8 +120,12 @@ func replay(p disk.Place, c *disk.Copy, s state) error {
 	if err != nil {
 		return err
 	}
+	var preimages disk.Preimages
 	if err = s.write(j.stateFile); err == nil { // if its sync has failed, it is only in the page cache
-		err = c.SaveBeforeReplay(j.eachSealed)
+		preimages, err = readPreimages(p, s.Sum)
+	}
+	if err == nil {
+		err = c.BeforeReplay(preimages, j.eachSealed)
 	}
 	if err == nil {
 		err = j.Apply()
@@ -291,7 +295,17 @@ func (j *Journal) Seal(last model.Seq, point Point) error {
 	return j.do(func() (err error) {
 		next := j.state
 		next.Point = point
-		if next.To, next.Sum, err = scan(&j.records, next.From, j.tail, last, func(*Entry) error { return nil }); err != nil {
+		var preimages disk.Preimages
+		next.To, next.Sum, err = scan(&j.records, next.From, j.tail, last, func(e *Entry) (err error) {
+			if !isZeros(e.Payload) {
+				preimages, err = j.copy.AddPreimages(preimages, e.Sector, e.Count)
+			}
+			return err
+		})
+		if err == nil {
+			err = writePreimages(j.place, preimages, next.Sum)
+		}
+		if err != nil {
 			return err
 		}
 		if err = j.records.sync(); err == nil && j.seeding {

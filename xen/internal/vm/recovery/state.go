@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
 	"path/filepath"
 
 	"holdfast/engine/model"
@@ -17,6 +18,8 @@ const (
 	sector      = disk.Sector
 	stateFile   = "recovery"
 	stateFormat = "holdfast recovery 1\n"
+	// preimagesFile is removed with the segments.
+	preimagesFile = segmentPrefix + "preimages"
 )
 
 // ErrDamaged is wrapped when the journal does not have what was written to it.
@@ -91,6 +94,23 @@ func (s state) write(d device.Device) error {
 		return err
 	}
 	return d.Sync()
+}
+
+// writePreimages durably stores those of the records that are about to be sealed with a sum.
+func writePreimages(p disk.Place, preimages disk.Preimages, sum uint32) error {
+	if len(preimages) == 0 { // a file that stays has another sum
+		return nil
+	}
+	return devicesOf(p).WriteFile(filepath.Join(p.Folder, preimagesFile), preimages.Encode(sum))
+}
+
+// readPreimages returns those of the sealed records, if they have any.
+func readPreimages(p disk.Place, sum uint32) (disk.Preimages, error) {
+	stored, err := os.ReadFile(filepath.Join(p.Folder, preimagesFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	return disk.DecodePreimages(stored, sum), err
 }
 
 // Since returns the generation since which the copy at a place is, or was, a recovery copy. It is 0 for any other copy. The error

@@ -1,6 +1,7 @@
 package volume
 
 import (
+	"errors"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -37,7 +38,7 @@ type keptVersions struct {
 	paths    []string
 	listedAt time.Time
 
-	unsaved error // why a repair or a resync waits to save versions, or nil
+	unsaved error // why a repair, a resync or a replay waits to save versions, or nil
 	saidAt  map[*events.Kind]time.Time
 }
 
@@ -56,13 +57,13 @@ func (k *keptVersions) isEventDue(kind *events.Kind) bool {
 // KeptVersions returns the files with versions of the VM's blocks that an operator has to look at.
 func (v *Volume) KeptVersions() []string { return v.kept.paths }
 
-// UnsavedVersions returns why a repair or a resync cannot save the blocks that it would overwrite, or nil if none waits for that.
+// UnsavedVersions returns why a repair, a resync or a replay cannot save the blocks that it would overwrite, or nil if none waits for that.
 func (v *Volume) UnsavedVersions() error { return v.kept.unsaved }
 
-// needsOverwrite reports whether the copy has bad blocks, or some copy of the VM is out of date.
+// needsOverwrite reports whether the copy has bad blocks or a journal that waits for its replay, or some copy of the VM is out of date.
 func (v *Volume) needsOverwrite() bool {
 	c := v.env.Config()
-	return len(v.scrub.bad) > 0 || c.InSync != c.Homes || !c.Homes.Has(v.node.Self())
+	return len(v.scrub.bad) > 0 || errors.Is(v.copy.err, errUnsaved) || c.InSync != c.Homes || !c.Homes.Has(v.node.Self())
 }
 
 func (v *Volume) pollKeptVersions() {

@@ -195,7 +195,11 @@ func (o *opener) open(r *role) (*disk.Copy, *model.CopyRecord, error) {
 	o.place.Beside, o.changesDecided = false, false // the write-intent log and the record have that now
 	o.env.Failed("remove the baseline of the copy", disk.DropBaseline(o.place))
 	c.SetSaver(o.replaySaver(&r.geometry))
-	if err := errors.Join(o.held.Replay(c), o.held.Settle(c, false), recovery.Replay(o.place, c)); err != nil {
+	if err := o.replay(c); errors.Is(err, disk.ErrNewerThanJournal) {
+		o.cfg.Node.Log().Warn("the copy counts as stale", "vm", o.env.Name, "reason", err)
+		o.env.Failed("close the copy", c.Abandon())
+		return o.open(r) // which finds the copy lost
+	} else if err != nil {
 		if errors.Is(err, recovery.ErrDamaged) {
 			err = errors.Join(err, o.markMixed())
 		}
@@ -208,6 +212,17 @@ func (o *opener) open(r *role) (*disk.Copy, *model.CopyRecord, error) {
 	o.env.Failed("move the files of removed disks aside", o.place.SetAsideRemoved())
 	o.copy = c
 	return c, record, nil
+}
+
+// replay completes a copy that has just been opened. It stops at an error, because each step must not overtake the one before.
+func (o *opener) replay(c *disk.Copy) error {
+	if err := o.held.Replay(c); err != nil {
+		return err
+	}
+	if err := o.held.Settle(c, false); err != nil {
+		return err
+	}
+	return recovery.Replay(o.place, c)
 }
 
 // remount checks and remounts the file system of the copies after the kernel has made it read-only. It reports whether that is writable.

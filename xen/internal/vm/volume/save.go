@@ -37,8 +37,6 @@ var (
 	ownContradicted = saveReason{suffix: corruptSuffix, saved: events.BadBlocksSaved}
 	// This copy's version has no checksum that vouches for it, and may be newer than the copy's record.
 	ownUnrecorded = saveReason{suffix: interruptedSuffix, saved: events.DoubtOverwritten}
-	// The same, or it contradicts its checksum, and a journal is about to be replayed over it. That does not wait.
-	ownReplayed = saveReason{suffix: interruptedSuffix, saved: events.DoubtOverwritten, unsaved: events.ReplayUnsaved}
 	// This copy's version has no checksum, and differs from the other one although both are in sync.
 	ownDisputed = saveReason{saved: events.VersionKept, unsaved: events.VersionsStay}
 	// Another copy has lost the block with its checksum. This version may be outdated, so only an operator can give it to the guest.
@@ -127,7 +125,7 @@ func (v *Volume) mayBeLeftOutOfImage(g *geometry) func(at int64) bool {
 func (v *Volume) replaySaver(g *geometry) *disk.Saver {
 	return &disk.Saver{
 		MayBeNewer: v.mayBeLeftOutOfImage(g),
-		Save:       func(versions []disk.Version) { _ = v.save(g, ownReplayed, versions...) }, // it reports a failure
+		Save:       func(versions []disk.Version) error { return v.save(g, ownUnrecorded, versions...) },
 	}
 }
 
