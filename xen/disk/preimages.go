@@ -1,6 +1,7 @@
 package disk
 
 import (
+	"cmp"
 	"encoding/binary"
 	"hash/crc32"
 	"slices"
@@ -32,14 +33,15 @@ func (c *Copy) AddPreimages(p Preimages, sector uint64, sectors uint32) (Preimag
 	bad := c.holes.within(s)
 	for i, sum := range known {
 		number := s.first + int64(i)
-		if _, isBad := bad[number]; isBad || sum == 0 || c.isBlind(uint32(number/c.extentBlocks())) {
+		_, isBad := bad[number]
+		isValid := sum != 0 && !isBad && !c.isBlind(uint32(number/c.extentBlocks()))
+		isDoubtful := digests[i] != 0 && !belongsTo(digests[i], sum) // the referee may replace it
+		mayGrow := (number+1)*sums.Block > c.head.Size
+		if !isValid || isDoubtful || mayGrow {
 			continue
 		}
-		if belongsTo(digests[i], sum) {
-			sum = digests[i]
-		}
 		p = binary.LittleEndian.AppendUint64(p, uint64(number))
-		p = binary.LittleEndian.AppendUint32(p, uint32(sum))
+		p = binary.LittleEndian.AppendUint32(p, uint32(cmp.Or(digests[i], sum)))
 	}
 	return p, nil
 }

@@ -1,6 +1,7 @@
 package disk
 
 import (
+	"cmp"
 	"errors"
 	"maps"
 	"slices"
@@ -45,7 +46,8 @@ func (c *Copy) SetSaver(s *Saver) { c.saver = s }
 // WriteVisitor takes one write of a journal. data is nil for a discard.
 type WriteVisitor func(sector uint64, sectors uint32, data []byte) error
 
-// suspects are the blocks that a replay would change, and that nothing vouches for. The value says that one counts as a later write.
+// suspects are the blocks with a preimage that a replay would change, and that nothing vouches for. The value says that one counts as
+// a later write.
 type suspects map[int64]bool
 
 // BeforeReplay examines what a journal is about to overwrite on outside disks, and saves what may be newer. eachWrite must show the
@@ -54,26 +56,38 @@ func (c *Copy) BeforeReplay(preimages Preimages, eachWrite func(WriteVisitor) er
 	if c.saver == nil || len(c.outside) == 0 {
 		return nil
 	}
-	found := suspects{}
-	if err := eachWrite(c.findSuspects(found, preimages.byBlock())); err != nil || len(found) == 0 {
-		return err
-	}
-	if err := eachWrite(c.explainSuspects(found)); err != nil {
-		return err
-	}
-	hasLaterWrite := slices.Contains(slices.Collect(maps.Values(found)), true)
-	if hasLaterWrite && !c.changedBeside { // before the replay destroys the evidence
-		c.marks.Lose()
-		if err := c.marks.Begin(); err != nil {
-			return err
+	hints, found, unsaved := preimages.byBlock(), suspects{}, map[int64]bool{}
+	err := eachWrite(c.eachUnvouched(func(block Version) (err error) {
+		number := block.At / sums.Block
+		if preimage, isKnown := hints[number]; !isKnown {
+			unsaved[number] = true
+		} else if !matchesHint(preimage, block.Data) {
+			found[number] = true
 		}
-		return ErrNewerThanJournal
+		if len(unsaved) >= mostUnsaved {
+			err = c.saveBlocks(unsaved)
+			clear(unsaved)
+		}
+		return err
+	}))
+	if err == nil && len(found) > 0 {
+		err = eachWrite(c.explainSuspects(found))
 	}
-	return c.saveBlocks(slices.Sorted(maps.Keys(found)))
+	if err != nil {
+		return err
+	}
+	for number, isLaterWrite := range found {
+		if isLaterWrite && !c.changedBeside { // before the replay destroys the evidence
+			c.marks.Lose()
+			return cmp.Or(c.marks.Begin(), ErrNewerThanJournal)
+		}
+		unsaved[number] = true
+	}
+	return c.saveBlocks(unsaved)
 }
 
-// findSuspects returns a visitor that fills in found.
-func (c *Copy) findSuspects(found suspects, preimages map[int64]sums.Sum) WriteVisitor {
+// eachUnvouched returns a visitor that calls found with the results of Unvouched for a write.
+func (c *Copy) eachUnvouched(found func(Version) error) WriteVisitor {
 	return func(sector uint64, sectors uint32, data []byte) error {
 		for done, total := int64(0), int64(sectors)*Sector; done < total; done += replayStep {
 			at, size := int64(sector)*Sector+done, min(total-done, replayStep)
@@ -84,10 +98,9 @@ func (c *Copy) findSuspects(found suspects, preimages map[int64]sums.Sum) WriteV
 			if err != nil {
 				return err
 			}
-			for _, v := range append(bad, doubtful...) {
-				number := v.At / sums.Block
-				if preimage, isKnown := preimages[number]; !isKnown || !matchesHint(preimage, v.Data) {
-					found[number] = isKnown
+			for _, block := range append(bad, doubtful...) {
+				if err := found(block); err != nil {
+					return err
 				}
 			}
 		}
@@ -136,8 +149,8 @@ func (c *Copy) readVersion(number int64) (Version, error) {
 }
 
 // saveBlocks hands blocks to the Saver.
-func (c *Copy) saveBlocks(numbers []int64) (err error) {
-	for batch := range slices.Chunk(numbers, mostUnsaved) {
+func (c *Copy) saveBlocks(numbers map[int64]bool) (err error) {
+	for batch := range slices.Chunk(slices.Sorted(maps.Keys(numbers)), mostUnsaved) {
 		versions := make([]Version, len(batch))
 		for i, number := range batch {
 			if versions[i], err = c.readVersion(number); err != nil {

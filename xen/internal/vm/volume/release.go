@@ -22,6 +22,7 @@ var (
 // release closes the copy, completes its disks and hands them back. baseline is the one that has guarded the copy until now, or nil.
 func (v *Volume) release(gen model.Gen, baseline *disk.Baseline) *Released {
 	want, self, r := v.head, v.node.SelfName(), &Released{store: v.store, vm: v.env.ID, gen: gen}
+	g := v.geometry
 	v.Withdraw()
 	v.closeCopy(func(o *opener) {
 		var closeErr error
@@ -38,7 +39,7 @@ func (v *Volume) release(gen model.Gen, baseline *disk.Baseline) *Released {
 			case disk.Restoring(o.place): // the backup supersedes the journal
 				return o.finishRestore()
 			}
-			return o.settleClosed(head, want, baseline)
+			return o.settleClosed(&g, head, want, baseline)
 		}))
 		o.closeJournal() // also if there was no copy to release
 		r.handBack()
@@ -49,7 +50,7 @@ func (v *Volume) release(gen model.Gen, baseline *disk.Baseline) *Released {
 
 // settleClosed writes the pending checkpoint, if any, to the closed copy with the given header. The baseline has to show that the disks
 // were not changed from dom0, because the checkpoint would overwrite newer data.
-func (o *opener) settleClosed(head *marks.Head, want marks.Head, baseline *disk.Baseline) error {
+func (o *opener) settleClosed(g *geometry, head *marks.Head, want marks.Head, baseline *disk.Baseline) error {
 	if pending, err := o.held.Pending(head.Made); err != nil || !pending {
 		return err
 	}
@@ -64,6 +65,10 @@ func (o *opener) settleClosed(head *marks.Head, want marks.Head, baseline *disk.
 	if err != nil {
 		return err
 	}
+	if c.Lost() { // its disks may be newer than the journal
+		return errors.Join(errUnapplied, c.Abandon())
+	}
+	c.SetSaver(o.replaySaver(g))
 	if err := o.held.Replay(c); err != nil {
 		return errors.Join(err, c.Abandon())
 	}

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/engine/model"
+	"holdfast/xen/disk"
 	"holdfast/xen/disk/device"
 	"holdfast/xen/internal/vm/recovery"
 )
@@ -99,6 +100,38 @@ func TestReleaseLosesNoSealedWrite(t *testing.T) {
 			require.Contains(t, said[0].Text, released)
 		})
 	}
+}
+
+// The baseline cannot show a write that the device had before it was taken, as after a restore from an image.
+func TestReleaseKeepsAWriteThatIsLaterThanTheJournal(t *testing.T) {
+	own := filepath.Join(t.TempDir(), "volume")
+	image := func(first byte) []byte { return append(block(first), make([]byte, 1<<20-len(block(first)))...) }
+	require.NoError(t, os.WriteFile(own, image(0), 0o600))
+	v := newHost(t).newVolume(1, own)
+	c := v.perform(model.Effect{Kind: model.EffectOpen, ID: 1})
+	require.NotNil(t, c)
+	intended := make(chan error, 1)
+	c.Marks().Intend(0, 0, func(err error) { intended <- err })
+	require.NoError(t, <-intended)
+	require.NoError(t, c.Write(0, block(7), true))
+	v.do(func() { v.holdWrite(1, 0, block(1)) })
+	require.NoError(t, <-v.seal(1, true))
+	require.NoError(t, c.Abandon()) // as a power cut leaves it
+	v.stop()
+	v.Place("db").RemoveRecent()
+	require.NoError(t, os.WriteFile(own, image(9), 0o600))
+
+	v = newHost(t, func(cfg *Config) { cfg.State, cfg.Folder = v.cfg.State, v.cfg.Folder }).newVolume(1, own)
+	v.do(func() { v.offline.takeBaseline(1) })
+	v.Wait()
+	v.do(func() { v.Release(1) })
+	v.Wait()
+	data, err := os.ReadFile(own)
+	require.NoError(t, err)
+	require.Equal(t, byte(9), data[0])
+	said, _, _, _ := v.cfg.Events.After("")
+	require.Len(t, said, 1)
+	require.Contains(t, said[0].Text, disk.ErrNewerThanJournal.Error())
 }
 
 // The disks of a recovery copy are a mixture of two points until its sealed point is applied.
