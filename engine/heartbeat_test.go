@@ -1,6 +1,7 @@
 package engine_test
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -144,4 +145,24 @@ func TestWhoStoodStillDrawsNoClients(t *testing.T) {
 		r.run(3*time.Second + 37*time.Millisecond)
 		require.Equal(t, model.NodeID(1), r.announced[1], "the others stood still as well")
 	}
+}
+
+// The restored host hears nobody, so it cannot find out by itself, and its old settings might not deliver the alert.
+func TestPeerReportsARolledBackLog(t *testing.T) {
+	r := newRunner(t, 3, nil)
+	r.run(time.Second)
+	image := slices.Clone(r.members[2].records)
+	r.create(model.LevelHA, 1, false)
+	r.run(3 * time.Second)
+	r.members[1].cut[2], r.members[3].cut[2] = true, true
+	r.kill(2, true)
+	r.members[2].records = image
+	r.start(2)
+	r.run(3 * time.Second)
+	require.Len(t, r.said("1:", "amnesia"), 1)
+	require.Empty(t, r.said("2:", "amnesia"))
+
+	r.members[1].cut[2] = false
+	r.run(3 * time.Second)
+	require.Len(t, r.said("2:", "amnesia"), 1)
 }

@@ -30,6 +30,9 @@ type peer struct {
 	paced       int           // the pace at which this node spoke to it last
 	loss        loss
 	settled     uint64 // its orders up to this number were answered, and are forgotten here
+
+	// position is the highest one in the control log that its own heartbeats have stated, in any of its incarnations.
+	position model.Position
 }
 
 // link is one way to a peer.
@@ -281,13 +284,15 @@ func (n *Node) believe(p *peer, m *model.Message) {
 // remember keeps what a heartbeat says about positions in the control log.
 func (n *Node) remember(p *peer, m *model.Message) {
 	probation := m.Flags.Has(model.FlagProbation)
-	if probation && m.Position.Before(n.log.Known(p.id)) && !p.probation {
-		n.out.Notify(model.NoticeAmnesia, 0, p.id)
-	}
-	p.probation = probation
-	if probation && m.Position.Before(n.log.Known(p.id)) {
+	// Only the peer's own heartbeats have a known order. A position that came by another way may be newer than a delayed heartbeat.
+	// If it is not, the peer finds that out when it is told the position, and reports the loss itself.
+	if probation && m.Position.Before(p.position) {
+		if !p.probation {
+			n.out.Notify(model.NoticeAmnesia, 0, p.id)
+		}
 		n.log.PeerAmnesia(n.now, p.id)
 	}
+	p.probation, p.position = probation, p.position.Max(m.Position)
 	n.log.Observe(p.id, m.Position)
 	if m.ID == n.incarnation {
 		n.heardAt(p.id, m.Position)
