@@ -241,6 +241,9 @@ func (n *Node) handle(ev *model.Event) {
 	case model.EventRehomeAfter:
 		n.settings.Timing.MoveCopyAfter = max(ev.Duration, 0)
 		n.touchAll()
+	case model.EventRebooting:
+		n.settings.Rebooting = ev.Hosts
+		n.touchAll()
 	case model.EventToolstack:
 		n.settings.ToolstackFailed = ev.Flags.Has(model.FlagError)
 	case model.EventPlacement:

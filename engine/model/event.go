@@ -177,6 +177,9 @@ const (
 	EventRehomeAfter
 	// EventWithdrawn: the EffectWithdraw of VM with ID is done.
 	EventWithdrawn
+	// EventRebooting: Hosts are expected back from a planned reboot, so their silence is no reason to move their copies. The newest one
+	// counts. The runner has to end it if they do not return.
+	EventRebooting
 )
 
 var eventNames = [...]string{
@@ -192,7 +195,7 @@ var eventNames = [...]string{
 	EventPlacement: "placement", EventRecorded: "recorded", EventKept: "kept", EventUnbootable: "unbootable", EventCost: "cost",
 	EventMovable: "movable", EventOutputLease: "output-lease", EventTrimIntent: "trim-intent", EventCopyFailed: "copy-failed",
 	EventToolstack: "toolstack", EventAvoidRoute: "avoid-route", EventScrub: "scrub", EventBypassed: "bypassed",
-	EventUnadmitted: "unadmitted", EventRehomeAfter: "rehome-after", EventWithdrawn: "withdrawn",
+	EventUnadmitted: "unadmitted", EventRehomeAfter: "rehome-after", EventWithdrawn: "withdrawn", EventRebooting: "rebooting",
 }
 
 func (k EventKind) String() string { return name(eventNames[:], int(k)) }

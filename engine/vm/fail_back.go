@@ -32,6 +32,9 @@ func (v *VM) replaceFormerHome() {
 	if !lost.Silent || !spare.Answers() || (members.Leaving | members.Maintenance).Has(other) {
 		return
 	}
+	if v.Rebooting.Has(v.cfg.Recovery) {
+		return
+	}
 	if due := max(lost.Since, spare.Since).Add(v.Timing.RehomeAfter); v.now() < due {
 		v.lookAgain(due)
 	} else if v.node.TooOld(model.Protocol8) == "" {

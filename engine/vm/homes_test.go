@@ -256,3 +256,14 @@ func TestRefusedSession(t *testing.T) {
 		require.False(t, v.disk.mirror.Refused())
 	}
 }
+
+func TestRecoveryCopyWaitsForAPlannedReboot(t *testing.T) {
+	for _, rebooting := range []model.NodeSet{0, model.Nodes(3), model.Nodes(4)} {
+		v := homes(1, 2)
+		v.cfg.Former, v.cfg.Recovery, v.Rebooting = model.Nodes(3, 4), 3, rebooting
+		v.n().peers[3], v.n().peers[4] = Peer{Life: 1, Silent: true}, Peer{Life: 1}
+		v.n().now = v.n().now.Add(2 * v.Timing.RehomeAfter)
+		v.replaceFormerHome()
+		require.Equal(t, !rebooting.Has(3), v.proposal.repeated, "%v", rebooting)
+	}
+}

@@ -109,6 +109,8 @@ type Settings struct {
 	EarlierLeasesEnd model.Time
 	// ToolstackFailed is what the newest model.EventToolstack has said.
 	ToolstackFailed bool
+	// Rebooting are the hosts of the newest model.EventRebooting.
+	Rebooting model.NodeSet
 }
 
 // Timing holds those of the node's intervals that its VMs keep; engine.Timing says what each is for.

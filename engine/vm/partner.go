@@ -86,10 +86,12 @@ func (p *partner) tell(flags model.Flags, epoch model.Epoch) *model.Message {
 	return m
 }
 
-// useless reports whether the other home has been without a copy in sync and without a session for RehomeAfter.
+// useless reports whether the other home has been without a copy in sync and without a session for RehomeAfter. After a
+// planned reboot, that time begins when the home is heard again, or is no longer expected.
 func (p *partner) useless(connected bool) bool {
 	now := p.now()
-	if p.cfg.InSync.Has(p.home) || connected {
+	rebooting := p.Rebooting.Has(p.home) && p.peer().Silent
+	if p.cfg.InSync.Has(p.home) || connected || rebooting {
 		p.uselessSince = 0
 		return false
 	}

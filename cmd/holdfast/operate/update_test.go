@@ -236,6 +236,35 @@ func TestUpdateStopsAtAHostThatDoesNotReturn(t *testing.T) {
 	})
 }
 
+// Large servers test their memory for longer than move-copy-after.
+func TestSlowRebootMovesNoCopy(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		p := startManagedPool(t)
+		p.Join("c").Await(func(s *v1.StatusResponse) bool { return api.Shortfall(s) == "" })
+		p.awaitRedundancy()
+		time.Sleep(settleTime)
+		succeeds(t, p.A, "settings", "move-copy-after=1m")
+		p.locked(func() { p.staysOff = p.B })
+		rebootSlowly := func() {
+			succeeds(t, p.A, "host", "reboot", "b", "--no-wait")
+			awaitSilent(p.A, "b")
+			time.Sleep(2 * time.Minute)
+		}
+		secondCopies := func(s *v1.StatusResponse) string { return find(s, "db").OtherCopy + " " + find(s, "mail").OtherCopy }
+
+		rebootSlowly()
+		require.Equal(t, "b b", secondCopies(p.A.Status()))
+		p.B.PowerOn()
+		require.Equal(t, "b a", secondCopies(p.awaitRollout(p.A, v1.Rollout_COMPLETE)))
+
+		// Once the pool has stopped waiting for the host, its copies move.
+		rebootSlowly()
+		succeeds(t, p.A, "update", "--cancel")
+		time.Sleep(time.Minute)
+		p.A.Await(func(s *v1.StatusResponse) bool { return secondCopies(s) == "c c" })
+	})
+}
+
 func TestUpdateContinuesAfterAnInterruption(t *testing.T) {
 	isJob := map[string]func(*v1.HelperRequest) bool{
 		"download": func(r *v1.HelperRequest) bool { return r.GetDownload() != nil },

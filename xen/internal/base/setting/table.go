@@ -10,7 +10,7 @@ var Table = []Setting{
 			"The value auto means off."},
 	{Name: "move-copy-after", Scope: Pool, Type: duration("1m", "720h"), Default: "5m",
 		Help: "How long a VM waits for the host with its second copy, before a third host gets a full copy. Make it longer than " +
-			"a reboot of your hosts takes."},
+			"a boot of your hosts takes. A reboot by update or host reboot does not count."},
 	{Name: "probe-exempt", Scope: Pool, Type: networks,
 		Help: "The guest networks on which the hosts exchange no probes, so that only a lost carrier is noticed there. A bridge without " +
 			"a VLAN stands for all of its VLANs."},

@@ -102,6 +102,14 @@ func (r *record) member() model.NodeID {
 	return r.Remaining[0]
 }
 
+// rebooting returns the member whose machine the rollout is rebooting, if any. Its copies wait for it until watch stops the rollout.
+func (r *record) rebooting() model.NodeSet {
+	if r.State != running || r.Step != rebooting || r.Work == restart {
+		return 0
+	}
+	return model.Nodes(r.member())
+}
+
 // position tells each step of each rollout from all others.
 type position struct {
 	id     string

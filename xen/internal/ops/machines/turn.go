@@ -119,6 +119,7 @@ func (s *Service) limitRepetitions(err error) error {
 }
 
 func (s *Service) enter(r *record) {
+	s.node.Later(model.Event{Kind: model.EventRebooting, Hosts: r.rebooting()})
 	// A member that is about to go away keeps its reservation, even if the rollout ends.
 	if release := s.turn.release; release != nil && s.turn.done {
 		time.AfterFunc(awayLimit, release)
