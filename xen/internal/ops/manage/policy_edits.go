@@ -228,7 +228,7 @@ func (m *settingCommands) warnOfUnknown(kind policyfile.Kind, name string, at po
 	if kind == policyfile.Host {
 		names = m.node.MemberNames(m.node.Pool().Members().All())
 	}
-	text := fmt.Sprintf(" Line %d: %s is not in the pool, so its policies apply once it is added.", at.Line, name)
+	text := fmt.Sprintf(" Line %d: %.80s is not in the pool, so its policies apply once it is added.", at.Line, name)
 	if nearest := lex.Nearest(name, names); nearest != "" {
 		text += " Did you mean " + nearest + "?"
 	}

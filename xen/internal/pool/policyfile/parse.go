@@ -10,6 +10,7 @@ import (
 	"github.com/pelletier/go-toml/v2"
 	"github.com/pelletier/go-toml/v2/unstable"
 
+	"holdfast/engine/policy"
 	"holdfast/reports/textfile"
 	"holdfast/xen/internal/base/tomlerror"
 )
@@ -40,8 +41,10 @@ type File struct {
 // Parse reads a policy file. Its error is an *Error.
 func Parse(text string) (*File, error) {
 	clean, _ := io.ReadAll(textfile.NewReader(strings.NewReader(text))) // a client of the API may pass a file on as it was saved
-	p := &parser{text: string(clean), file: &File{Mentions: map[Kind]map[string]Position{Host: {}, Group: {}, VM: {}}}}
-	for _, step := range []func() error{p.checkSyntax, p.walk, p.finish} {
+	file := &File{Mentions: map[Kind]map[string]Position{Host: {}, Group: {}, VM: {}}}
+	p := &parser{text: string(clean), file: file, assigned: map[keyPath]bool{}}
+	// checkSyntax takes quadratic time in the number of keys, so it comes after walk, which bounds that number.
+	for _, step := range []func() error{p.checkText, p.walk, p.checkSyntax, p.finish} {
 		if err := step(); err != nil {
 			return nil, err
 		}
@@ -61,6 +64,14 @@ type parser struct {
 	file   *File
 	groups []word // the values of the key group
 	rules  []rule // the tables apart
+
+	assigned map[keyPath]bool
+}
+
+// keyPath is a setting of one host, group or VM.
+type keyPath struct {
+	kind      Kind
+	name, key string
 }
 
 type rule struct {
@@ -74,17 +85,31 @@ func (p *parser) position(offset int) Position {
 }
 
 func (p *parser) fail(at word, format string, args ...any) error {
-	return &Error{p.position(at.offset), fmt.Sprintf(format, args...)}
+	return &Error{p.position(at.offset), shorten(fmt.Sprintf(format, args...))}
 }
 
-// checkSyntax also finds keys and tables that are defined twice.
-func (p *parser) checkSyntax() error {
+// shorten cuts the middle out of a reason that quotes a long word of the file. Its beginning says what is wrong, and its end what to do.
+func shorten(reason string) string {
+	const longest, head, tail = 400, 80, 200
+	characters := []rune(reason)
+	if len(characters) <= longest {
+		return reason
+	}
+	return string(characters[:head]) + "…" + string(characters[len(characters)-tail:])
+}
+
+func (p *parser) checkText() error {
 	if at := strings.IndexByte(p.text, 0); at >= 0 {
 		return p.fail(word{offset: at}, "found a NUL byte, expected %s", textfile.Binary)
 	}
 	if strings.TrimSpace(p.text) == "" { // more likely an accident than the wish to remove everything
 		return p.fail(word{}, "the file is empty; to remove all policies, apply a file with only a comment")
 	}
+	return nil
+}
+
+// checkSyntax also finds keys and tables that are defined twice.
+func (p *parser) checkSyntax() error {
 	var tree map[string]any
 	if err := toml.Unmarshal([]byte(p.text), &tree); err != nil {
 		offset, reason := tomlerror.Explain(p.text, err)
@@ -109,7 +134,7 @@ func (p *parser) walk() error {
 			return err
 		}
 	}
-	return nil // checkSyntax has seen the errors of the tree
+	return nil // checkSyntax reports the errors of the tree
 }
 
 // keyOf returns the whole path of a table or of a key in one.
@@ -128,6 +153,9 @@ func (p *parser) open(path []word, element bool) error {
 	top := path[0]
 	switch {
 	case top.text == tableApart && element && len(path) == 1:
+		if len(p.rules) == policy.MaxGroups {
+			return p.fail(top, "the file has more than %d rules, which is the limit", policy.MaxGroups)
+		}
 		p.rules = append(p.rules, rule{at: top})
 		return nil
 	case top.text == tableApart:
@@ -209,6 +237,11 @@ func each(parent *unstable.Node, take func(*unstable.Node) error) error {
 }
 
 func (p *parser) assignKey(kind Kind, name string, key word, n *unstable.Node) error {
+	path := keyPath{kind, name, key.text}
+	if p.assigned[path] {
+		return p.fail(key, "key %s is already defined", key.text)
+	}
+	p.assigned[path] = true
 	if kind == Group && key.text == fieldVMs {
 		return p.eachVM(key, n, func(vm word) error { return p.join(vm.text, word{name, vm.offset}) })
 	}

@@ -1,9 +1,11 @@
 package policyfile
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
+	"unicode/utf8"
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/text/encoding/unicode"
@@ -110,6 +112,36 @@ func TestErrorsNameTheirPlace(t *testing.T) {
 	} {
 		_, err := Parse(text)
 		require.ErrorContains(t, err, want, "%q", text)
+	}
+}
+
+// The library compares each key with all earlier ones, which takes seconds for such a file. It would report the key that is repeated at
+// the end, so the earlier error shows that it has not run.
+func TestParseStopsAtTheFirstMistake(t *testing.T) {
+	var keys []string
+	for i := range 20_000 {
+		keys = append(keys, fmt.Sprintf("k%d=1", i))
+	}
+	keys = append(keys, keys[0])
+	for want, text := range map[string]string{
+		"line 1, column 1: k0 must follow a header":         strings.Join(keys, "\n"),
+		`line 1, column 8: a VM has no setting "k0"`:        "vm.db={" + strings.Join(keys, ",") + "}",
+		"line 257, column 3: the file has more than 256 ru": strings.Repeat("[[apart]]\n", 20_000) + "[vm]\n[vm]",
+	} {
+		_, err := Parse(text)
+		require.ErrorContains(t, err, want)
+	}
+}
+
+func TestErrorsQuoteLittle(t *testing.T) {
+	for _, form := range []string{
+		"'X' = 1", "['X']", "[vm.db]\n'X' = 1", "[vm.db.'X']", "[group.'X']", "[vm.db]\nsecond = 'X'", "[vm.'X']\n[vm.'X']",
+		"[[apart]]\n'X' = 1", "[[apart]]\nvms = ['X', 'X']", "group.a.vms = ['X']\ngroup.b.vms = ['X']",
+	} {
+		_, err := Parse(strings.ReplaceAll(form, "X", strings.Repeat("ä ", 40_000)))
+		require.Error(t, err, form)
+		require.Less(t, utf8.RuneCountInString(err.Error()), 500, form)
+		require.True(t, utf8.ValidString(err.Error()), form)
 	}
 }
 
