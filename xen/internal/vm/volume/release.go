@@ -6,6 +6,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/disk"
+	"holdfast/xen/disk/device"
 	"holdfast/xen/disk/marks"
 	"holdfast/xen/internal/base/claim"
 	"holdfast/xen/internal/core/events"
@@ -96,6 +97,44 @@ func (r *Released) release(place disk.Place, vm, self string, complete func(*mar
 		r.store.cfg.Events.Say(events.ReleaseFailed, vm, self, r.err.Error(), cmp.Or(r.folder, place.Folder))
 	}
 	return r.err
+}
+
+// releaseIfOrphan releases the copy in the folder of a name, if it is that of the released VM. It locks no file before it knows that,
+// because the copy of a present VM may be open, or about to be opened.
+func (r *Released) releaseIfOrphan(place disk.Place, name, self string) error {
+	unlocked := place
+	unlocked.Devices = readOnlyOpener{devicesOf(place)}
+	head, err := unlocked.Found()
+	switch {
+	case errors.Is(err, marks.ErrNone): // the copy is being made, and does not say yet whose it is
+		return nil
+	case err != nil:
+		return err
+	case head == nil: // a release may have been interrupted
+		return r.store.setAsideRemains(place, func(c claim.Claim) bool { return c.Name == name && r.had(c) })
+	case head.VM != r.vm || head.Pool != r.store.cfg.Pool:
+		return nil
+	case head.Name != name: // it was set aside
+		return nil
+	}
+	if record, err := readRecord(unlocked); err == nil {
+		if old, err := madeUpTo(unlocked, head, record, r.gen); !old && err == nil {
+			return nil // a later VM has the number
+		}
+	}
+	// This reads the files again, and tells operators if they cannot be read.
+	return r.release(place, name, self, func(head *marks.Head) error { return checkComplete(place, head) })
+}
+
+// readOnlyOpener opens files without locking them.
+type readOnlyOpener struct{ access *claim.Access }
+
+func (o readOnlyOpener) Open(path string, size int64) (device.Device, error) {
+	return o.access.OpenReadOnly(path, size)
+}
+
+func (o readOnlyOpener) Create(path string, size int64) (device.Device, error) {
+	return o.Open(path, size)
 }
 
 // had reports whether a claim is one of the released VM, and not of a later one with its number.

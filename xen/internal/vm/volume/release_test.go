@@ -3,6 +3,7 @@ package volume
 import (
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -172,4 +173,40 @@ func TestReleaseRemovesABaselineThatIsBeingTaken(t *testing.T) {
 	})
 	v.Wait()
 	require.NoFileExists(t, v.baselinePath("db"))
+}
+
+// A daemon that starts replays old deletions while it opens the copies of present VMs. One of those may have the deleted VM's number.
+func TestSearchForAnOrphanLeavesOpenCopiesAlone(t *testing.T) {
+	for name, deleted := range map[string]model.VMID{"another number": 2, "the same number": 1} {
+		t.Run(name, func(t *testing.T) {
+			devices := &countedOpens{Opener: device.System}
+			v := newHost(t, func(cfg *Config) { cfg.Devices = devices }).newVolume(1, "")
+			v.leaveCopy(v.roleIn(7, 8, 1))
+			c, _, err := v.opener.open(v.roleIn(7, 8, 1))
+			require.NoError(t, err)
+			devices.opens.Store(0)
+
+			var r *Released
+			v.do(func() {
+				v.ReleaseOrphan(deleted, 7)
+				r = v.Released(deleted, 7)
+			})
+			require.NoError(t, r.Wait(t.Context()))
+			require.Zero(t, devices.opens.Load(), "each would fail, or make the owner's fail")
+			said, _, _, _ := v.cfg.Events.After("")
+			require.Empty(t, said)
+			require.Equal(t, block(7), readBlock(t, c, 0))
+		})
+	}
+}
+
+// countedOpens counts the attempts to open a file exclusively.
+type countedOpens struct {
+	device.Opener
+	opens atomic.Int32
+}
+
+func (c *countedOpens) Open(path string, size int64) (device.Device, error) {
+	c.opens.Add(1)
+	return c.Opener.Open(path, size)
 }

@@ -14,7 +14,6 @@ import (
 	"holdfast/xen/buffer"
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/device"
-	"holdfast/xen/disk/marks"
 	"holdfast/xen/disk/nbd"
 	"holdfast/xen/internal/base/claim"
 	"holdfast/xen/internal/base/space"
@@ -168,13 +167,7 @@ func (s *Store) ReleaseOrphan(id model.VMID, gen model.Gen) {
 				continue
 			}
 			place := s.Place(name)
-			head, err := place.Found()
-			if err == nil && head != nil && head.VM == id && head.Pool == s.cfg.Pool && f.Name() == url.PathEscape(head.Name) { // else it was set aside
-				err = r.release(place, head.Name, self, func(head *marks.Head) error { return checkComplete(place, head) })
-			} else if err == nil && head == nil { // a release may have been interrupted
-				err = s.setAsideRemains(place, func(c claim.Claim) bool { return c.Name == name && r.had(c) })
-			}
-			if err != nil {
+			if err := r.releaseIfOrphan(place, name, self); err != nil {
 				s.cfg.Node.Log().Error("release the disks of a forgotten VM", "vm", id, "folder", place.Folder, "error", err)
 			}
 		}
