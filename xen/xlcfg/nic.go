@@ -21,6 +21,9 @@ type NIC struct {
 	VLAN    string // such as 10p/20
 }
 
+// MaxNICs is how many NICs a VM may have. It bounds the work of comparing them with each other, and with those of other guests.
+const MaxNICs = 64
+
 // Disconnected is the bridge of a NIC that is connected to no network. Its script and VLANs count again when it gets another one.
 const Disconnected = "hf-disconnected"
 

@@ -50,6 +50,13 @@ func TestOVFNICs(t *testing.T) {
 	require.Equal(t, []NIC{{MAC: "08:00:27:5a:11:c3", Network: "Office"}}, vm.NICs)
 }
 
+func TestOVFWithTooManyNICs(t *testing.T) {
+	const nic = "<Item><r:ResourceType>10</r:ResourceType></Item>"
+	require.Len(t, described(t, endOfHardware, strings.Repeat(nic, 63)+endOfHardware).NICs, 64)
+	_, err := piped(t, exporttest.Tar(t, replace(exporttest.Descriptor(512), endOfHardware, strings.Repeat(nic, 64)+endOfHardware)))
+	require.ErrorContains(t, err, "the VM has 65 NICs, and the limit is 64")
+}
+
 func TestOVFCapacityFromAProperty(t *testing.T) {
 	for reference, class := range map[string]string{"${size}": "", "${org.example.size}": "org.example"} {
 		vm := described(t, `capacity="1"`, `capacity="`+reference+`"`, endOfHardware,

@@ -131,6 +131,9 @@ func (vm *VM) check() (err error) {
 	if len(vm.KernelArgs) > maxKernelArgs {
 		return fmt.Errorf("the kernel's command line has %d bytes, and the limit is %d", len(vm.KernelArgs), maxKernelArgs)
 	}
+	if len(vm.NICs) > xlcfg.MaxNICs {
+		return fmt.Errorf("the VM has %d NICs, and the limit is %d", len(vm.NICs), xlcfg.MaxNICs)
+	}
 	for i := range vm.NICs {
 		if nic := &vm.NICs[i]; nic.MAC != "" {
 			if nic.MAC, err = ParseMAC(nic.MAC); err != nil {

@@ -65,6 +65,11 @@ func TestPathsStayBelowARoot(t *testing.T) {
 	assert.Equal(t, []string{"usb/a.vhd", "b.vhd"}, j.files)
 }
 
+func TestOverlongAnswerOfTheReader(t *testing.T) {
+	_, err := new(job).follow(strings.NewReader("result " + strings.Repeat("x", maxLineBytes)))
+	assert.ErrorContains(t, err, "its description is larger than 64 KiB")
+}
+
 // storeWithUpload returns a store with an empty upload of one file of four bytes.
 func storeWithUpload(t *testing.T) (*Store, *upload) {
 	folder := t.TempDir()

@@ -173,5 +173,8 @@ func (j *job) follow(output io.Reader) (preview *v1.ExportPreview, err error) {
 			}
 		}
 	}
+	if errors.Is(lines.Err(), bufio.ErrTooLong) {
+		return nil, fmt.Errorf("cannot read the export: its description is larger than %d KiB. Use holdfast import", maxLineBytes>>10)
+	}
 	return preview, lines.Err()
 }

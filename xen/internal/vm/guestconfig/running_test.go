@@ -118,7 +118,7 @@ func TestConfigurationBeyondTheLimitsIsRefused(t *testing.T) {
 	require.ErrorIs(t, err, errTooLarge)
 	_, err = XL(nil).Diff(started, long)
 	require.ErrorIs(t, err, errTooLarge)
-	_, err = ParseNew(XL(nil), "db", started+strings.Repeat("vif += [ '' ]\n", maxNICs))
+	_, err = ParseNew(XL(nil), "db", started+strings.Repeat("vif += [ '' ]\n", xlcfg.MaxNICs))
 	require.EqualError(t, err, "the VM has 65 NICs, and the limit is 64")
 }
 

@@ -20,6 +20,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/base/names"
+	"holdfast/xen/xlcfg"
 )
 
 // Toolstack reads guest configurations and creates domains from them. It is safe for concurrent use.
@@ -73,9 +74,6 @@ type Device struct {
 	Direct bool
 }
 
-// maxNICs bounds the work of comparing a guest's NICs with each other, and with those of other guests.
-const maxNICs = 64
-
 // errTooLarge refuses a configuration that the pool's log could not store, before any time is spent on it.
 var errTooLarge = fmt.Errorf("the configuration is larger than the %d KiB that the pool stores; remove its comments", model.MaxDocument>>10)
 
@@ -94,8 +92,8 @@ func ParseNew(t Toolstack, name, config string) (*Spec, error) {
 		return nil, errors.New("the configuration lacks the line name = \"…\", which xl.cfg(5) requires")
 	case s.Name != name:
 		return nil, fmt.Errorf("the configuration is for a VM named %s, not %s", s.Name, name)
-	case len(s.NICs) > maxNICs:
-		return nil, fmt.Errorf("the VM has %d NICs, and the limit is %d", len(s.NICs), maxNICs)
+	case len(s.NICs) > xlcfg.MaxNICs:
+		return nil, fmt.Errorf("the VM has %d NICs, and the limit is %d", len(s.NICs), xlcfg.MaxNICs)
 	}
 	return s, checkName(name)
 }
