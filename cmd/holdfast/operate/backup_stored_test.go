@@ -83,6 +83,28 @@ func testPoolWideDestination(t *testing.T) {
 	require.Contains(t, agrees(t, g.W, exitRefused, "destination", "remove", "nas"), "defines no destination")
 }
 
+func TestNoVerdictOnAFolderThatCannotBeListed(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		const verdict = "No backups were found"
+		folder := acceptedFolder(t, t.TempDir())
+		p := startWithDestinations(t, member.Destinations{"nas": {Folder: folder}})
+		p.A.Await(func(s *v1.StatusResponse) bool { return s.Redundant })
+		require.Contains(t, succeeds(t, p.A, "backups"), verdict)
+
+		p.B.PowerOff() // its folder need not be the same as that of a
+		awaitSilent(p.A, "b")
+		require.NotContains(t, succeeds(t, p.A, "backups"), verdict)
+
+		require.NoError(t, os.Rename(folder, folder+".old"))
+		shown, said, code := holdfast(t, p.A.Socket, "backups")
+		require.NotContains(t, shown, verdict)
+		require.Contains(t, said, "No host can use nas")
+		require.Equal(t, exitUnknown, code)
+		_, _, code = holdfast(t, p.A.Socket, "backups", "--json")
+		require.Equal(t, exitUnknown, code)
+	})
+}
+
 func TestRootsDestinationWins(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
 		own, shared, p := t.TempDir(), acceptedFolder(t, t.TempDir()), daemontest.Start(t)

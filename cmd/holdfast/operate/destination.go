@@ -54,30 +54,46 @@ func backupsCommand(t Terminal) *cobra.Command {
 	a := asking{Terminal: t}
 	cmd := &cobra.Command{
 		Use: "backups [VM]", Short: "List the destinations, and the backups in those that are folders", Args: namesBetween(0, 1, "at most one VM"),
+		Long: `Lists the destinations, and the backups in those that are folders.
+
+Exit codes: 0 listed, 4 no response, 5 no host can read one of the folders.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			client := api.ServiceClient(a.client(), rpc.NewDestinationsClient)
-			switch list, err := client.List(cmd.Context(), connect.NewRequest(&v1.ListDestinationsRequest{Vm: optional(args, 0)})); {
+			list, err := client.List(cmd.Context(), connect.NewRequest(&v1.ListDestinationsRequest{Vm: optional(args, 0)}))
+			switch {
 			case err != nil:
 				return a.failed(cmd.Context(), err)
 			case a.json:
-				return a.printJSON(list.Msg)
+				err = a.printJSON(list.Msg)
 			case len(list.Msg.Destinations) == 0:
 				fmt.Fprintln(a.Out, "There are no backup destinations. To define one: holdfast destination add NAME FOLDER")
 			default:
 				a.printDestinations(list.Msg.Destinations)
 			}
-			return nil
+			return cmp.Or(err, checkListed(list.Msg.Destinations))
 		},
 	}
 	a.flags(cmd)
 	return cmd
 }
 
+// checkListed keeps a script from taking a folder that could not be read for an empty one. One that is only full still lists its backups.
+func checkListed(destinations []*v1.Destination) error {
+	for _, d := range destinations {
+		if d.Unavailable && d.Folder != "" && len(d.Backups) == 0 {
+			return &Exit{exitUnknown, fmt.Sprintf("No host can use %s, so it is not known which backups it has.", d.Name)}
+		}
+	}
+	return nil
+}
+
 func (a *asking) printDestinations(destinations []*v1.Destination) {
 	places := [][]string{{"DESTINATION", "FOLDER", "DEFINED IN"}}
 	backups := [][]string{{"VM", "TAKEN", "SIZE", "DESTINATION", "BACKUP", "SEEN BY"}}
 	failures := [][]string{{"DESTINATION", "NOT AVAILABLE ON", "REASON"}}
+	complete := true
 	for _, d := range destinations {
+		complete = complete && (d.Folder == "" || len(d.Errors) == 0)
 		origin := map[bool]string{true: "the pool", false: "holdfast.toml"}[d.PoolWide]
 		places = append(places, []string{d.Name, cmp.Or(d.Share, d.Folder, "(a command)"), origin})
 		for _, b := range d.Backups {
@@ -89,7 +105,7 @@ func (a *asking) printDestinations(destinations []*v1.Destination) {
 	}
 	a.table(places)
 	a.table(backups)
-	if len(backups) == 1 {
+	if len(backups) == 1 && complete {
 		fmt.Fprintln(a.Out, "\nNo backups were found in folders.")
 	}
 	a.table(failures)

@@ -140,7 +140,8 @@ func TestShareIsMountedOnEveryHost(t *testing.T) {
 		assert.Empty(t, p.helpers[p.W].Mounted())
 		assert.Nil(t, daemontest.FindToDo(p.A.Status(), "SHARE_NOT_MOUNTED", "", "b"))
 
-		shown := succeeds(t, p.A, "backups")
+		shown, _, code := holdfast(t, p.A.Socket, "backups")
+		assert.Equal(t, exitUnknown, code, "these hosts have no backup-roots, so none can list the share")
 		assert.Contains(t, shown, "//nas/backup")
 		for _, m := range p.all() {
 			support := api.ServiceClient(daemontest.Client(m.Socket), rpc.NewDiagnosticsClient)

@@ -134,6 +134,7 @@ declare namespace API {
     backups: StoredBackup[];
     errors: Record<string, string>;
     share: string;
+    unavailable: boolean;
   }
   interface StoredBackup {
     name: string;

@@ -127,6 +127,7 @@ type Destination struct {
 	Backups       []*StoredBackup        `protobuf:"bytes,4,rep,name=backups,proto3" json:"backups,omitempty"`                                                                         // newest first
 	Errors        map[string]string      `protobuf:"bytes,5,rep,name=errors,proto3" json:"errors,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // why a host cannot use it, or could not be asked, by host
 	Share         string                 `protobuf:"bytes,6,opt,name=share,proto3" json:"share,omitempty"`                                                                             // the address of the share that the pool mounts at folder, if it does
+	Unavailable   bool                   `protobuf:"varint,7,opt,name=unavailable,proto3" json:"unavailable,omitempty"`                                                                // errors has every host, so an empty list does not mean that it has no backups
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -201,6 +202,13 @@ func (x *Destination) GetShare() string {
 		return x.Share
 	}
 	return ""
+}
+
+func (x *Destination) GetUnavailable() bool {
+	if x != nil {
+		return x.Unavailable
+	}
+	return false
 }
 
 // StoredBackup is a file in a folder destination.
@@ -289,14 +297,15 @@ const file_holdfast_v1_destinations_proto_rawDesc = "" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\"\x81\x01\n" +
 	"\x18ListDestinationsResponse\x12<\n" +
 	"\fdestinations\x18\x01 \x03(\v2\x18.holdfast.v1.DestinationR\fdestinations\x12'\n" +
-	"\x0fallowed_folders\x18\x02 \x03(\tR\x0eallowedFolders\"\x9a\x02\n" +
+	"\x0fallowed_folders\x18\x02 \x03(\tR\x0eallowedFolders\"\xbc\x02\n" +
 	"\vDestination\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06folder\x18\x02 \x01(\tR\x06folder\x12\x1b\n" +
 	"\tpool_wide\x18\x03 \x01(\bR\bpoolWide\x123\n" +
 	"\abackups\x18\x04 \x03(\v2\x19.holdfast.v1.StoredBackupR\abackups\x12<\n" +
 	"\x06errors\x18\x05 \x03(\v2$.holdfast.v1.Destination.ErrorsEntryR\x06errors\x12\x14\n" +
-	"\x05share\x18\x06 \x01(\tR\x05share\x1a9\n" +
+	"\x05share\x18\x06 \x01(\tR\x05share\x12 \n" +
+	"\vunavailable\x18\a \x01(\bR\vunavailable\x1a9\n" +
 	"\vErrorsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8e\x01\n" +

@@ -78,6 +78,7 @@ func Merge(name string, reports []backup.Report) *v1.Destination {
 			seen[f].Hosts = append(seen[f].Hosts, report.Host)
 		}
 	}
+	d.Unavailable = len(d.Errors) == len(reports)
 	slices.SortStableFunc(d.Backups, func(a, b *v1.StoredBackup) int { return b.Time.AsTime().Compare(a.Time.AsTime()) })
 	return d
 }

@@ -45,7 +45,7 @@ export function backupsPage({ status, operations }, vm) {
  * @param {API.Destination} destination
  * @param {API.VM[]} vms that can be restored in place
  */
-function destinationCard({ name, folder, share, poolWide, backups, errors }, vms) {
+function destinationCard({ name, folder, share, poolWide, backups, errors, unavailable }, vms) {
   const rows = backups.map((backup) => {
     const exists = vms.some((vm) => vm.name === backup.vm);
     const owner = exists ? vmLink(backup.vm) : [backup.vm, h("p.sub", null, "Not in the pool")];
@@ -61,6 +61,7 @@ function destinationCard({ name, folder, share, poolWide, backups, errors }, vms
     poolWide ? actionButton(removeDestination(name), "Remove", quiet) : h("span.muted", null, "Defined in holdfast.toml"),
     h("p.muted", null, share ? `${share}, mounted at ${folder}` : folder || "A command stores these backups, so they cannot be listed."),
     Object.entries(errors).map(([host, error]) => notice("warn", `Not available on ${host}: ${error}`)),
-    rows.length > 0 ? table(`Backups in ${name}`, ["VM", "Taken", "File", "Size", "Seen by", ""], rows) : folder && empty("No backups found"),
+    rows.length > 0 && table(`Backups in ${name}`, ["VM", "Taken", "File", "Size", "Seen by", ""], rows),
+    rows.length === 0 && folder && !unavailable && empty("No backups found"),
   );
 }
