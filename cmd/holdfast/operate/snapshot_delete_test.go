@@ -51,3 +51,13 @@ func TestDeleteAllKeepsASnapshotTakenAtThePrompt(t *testing.T) {
 		})
 	}
 }
+
+func TestDeleteAllWithoutSnapshots(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		p := daemontest.Start(t)
+		p.A.ProtectDisk("db", "none", 1<<20)
+		awaitDB(p.A, v1.VM_UNPROTECTED)
+		require.Contains(t, succeeds(t, p.A, "snapshot", "delete", "db", "--all", "--dry-run"), "db has no snapshots")
+		require.Contains(t, succeeds(t, p.A, "snapshot", "delete", "db", "--all", "--confirm", "db"), "db has no snapshots")
+	})
+}

@@ -72,6 +72,10 @@ func (m *backupCommands) planDeleteSnapshot(r request) (*plan, error) {
 	}
 	p.action, p.result = "delete "+what, "Deleted "+what+"."
 	p.consequence = capitalize(what) + " would be deleted on all hosts. That cannot be undone."
+	if len(before.Snapshots) == 0 { // this is no refusal, so that a script can delete the VM next
+		p.result = p.vm + " has no snapshots."
+		p.consequence = p.vm + " has no snapshots, so nothing would be deleted."
+	}
 	p.progress = "The hosts are removing the files."
 	p.followUp = func(ctx context.Context) error {
 		pending, err := m.cfg.Snapshots.AwaitRemoval(ctx, vm)
@@ -104,6 +108,9 @@ func chooseAllSnapshots(p *plan, listed []catalogue.Entry, confirmed *v1.Snapsho
 		}
 		chosen = append(chosen, e)
 		p.snapshots.Ids = append(p.snapshots.Ids, e.ID)
+	}
+	if len(listed) == 0 {
+		return nil, "all snapshots of " + p.vm
 	}
 	if len(kept) == 0 {
 		return chosen, fmt.Sprintf("all snapshots of %s (%s)", p.vm, events.Some(snapshotNames(chosen)))
