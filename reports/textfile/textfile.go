@@ -14,6 +14,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"strings"
 
 	"golang.org/x/text/encoding/unicode"
 )
@@ -64,8 +65,10 @@ func read(name string, limit int) (text string, plain bool, err error) {
 	if len(saved) > limit {
 		return "", false, fmt.Errorf("it is larger than %d KiB", limit>>10)
 	}
-	clean, err := io.ReadAll(NewReader(bytes.NewReader(saved)))
-	return string(clean), bytes.Equal(clean, saved), err
+	var clean strings.Builder
+	clean.Grow(len(saved))
+	_, err = io.Copy(&clean, NewReader(bytes.NewReader(saved)))
+	return clean.String(), clean.String() == string(saved), err
 }
 
 // reason leaves out the name and the system call, which say nothing to the person who gave the name.

@@ -1,6 +1,7 @@
 package script
 
 import (
+	"runtime"
 	"strings"
 	"testing"
 
@@ -171,9 +172,19 @@ func TestParseErrors(t *testing.T) {
 	}
 }
 
+func TestBlankLinesCostNoMemory(t *testing.T) {
+	text := pool + strings.Repeat("\n", 20<<20) + "run 5s\n"
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	_, err := Parse("f", text)
+	runtime.ReadMemStats(&after)
+	assert.NoError(t, err)
+	assert.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(8<<20))
+}
+
 func TestParseBounds(t *testing.T) {
 	_, err := Parse("f", strings.Repeat("\n", MaxBytes+1))
-	assert.EqualError(t, err, "f:1:1: found a script of 16777217 bytes, expected at most 16777216")
+	assert.EqualError(t, err, "f:1:1: found a script of 67108865 bytes, expected at most 67108864")
 	_, err = Parse("f", strings.Repeat("#\n\n", MaxLines+1))
 	assert.EqualError(t, err, "f:10001:1: found too many lines, expected at most 5000 that are not empty")
 	_, err = Parse("f", pool+strings.Repeat("at 1s heal-all\n", MaxActions+1))

@@ -10,7 +10,7 @@ import (
 
 // Bounds of a script. They keep what a hostile or broken file can ask for affordable.
 const (
-	MaxBytes    = 16 << 20
+	MaxBytes    = 64 << 20
 	MaxLines    = 5000 // that are not empty
 	MaxHosts    = 16
 	MaxVMs      = 16
@@ -85,14 +85,18 @@ func Parse(file, text string) (*Script, error) {
 	if len(text) > MaxBytes {
 		return nil, &lex.Error{File: file, Line: 1, Column: 1, Problem: fmt.Sprintf("found a script of %d bytes", len(text)), Expected: fmt.Sprintf("at most %d", MaxBytes)}
 	}
-	lines := strings.Split(text, "\n")
-	for i, line := range lines {
-		if err := p.line(i+1, strings.TrimSuffix(line, "\r")); err != nil {
+	lines := 0
+	for line := range strings.SplitSeq(text, "\n") {
+		lines++
+		if line == "" { // only the file's size bounds these
+			continue
+		}
+		if err := p.line(lines, strings.TrimSuffix(line, "\r")); err != nil {
 			return nil, err
 		}
 	}
 	p.s.Tail = p.above
-	if err := p.finish(len(lines)); err != nil {
+	if err := p.finish(lines); err != nil {
 		return nil, err
 	}
 	return p.s, nil

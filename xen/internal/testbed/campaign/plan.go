@@ -58,7 +58,9 @@ var (
 // Parse reads a plan. Its errors begin with the name of the file and the line.
 func Parse(file, text string) (*Plan, error) {
 	p := &Plan{}
-	for i, line := range strings.Split(text, "\n") {
+	number := 0
+	for line := range strings.Lines(text) {
+		number++
 		line, _, _ = strings.Cut(line, "#")
 		var err error
 		switch s := Step(strings.Fields(line)); {
@@ -69,7 +71,7 @@ func Parse(file, text string) (*Plan, error) {
 			err, p.Steps = p.check(s), append(p.Steps, s)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("%s:%d: %w", file, i+1, err)
+			return nil, fmt.Errorf("%s:%d: %w", file, number, err)
 		}
 	}
 	if p.Members == nil {
