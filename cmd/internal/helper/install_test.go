@@ -197,6 +197,37 @@ func TestBadKits(t *testing.T) {
 	require.Equal(t, "holdfast=1", f.packages())
 }
 
+// A link can lead to a device that never ends, and a FIFO blocks its reader. apt also reads files that the helper does not.
+func TestKitFilesAreBounded(t *testing.T) {
+	f := newDebian(t, deb{name: "holdfast", version: "1"})
+	folder := f.repository("trixie", deb{name: "holdfast", version: "2"})
+	link := func(path string) error { return os.Symlink("/dev/null", path) }
+	fifo := func(path string) error { return unix.Mkfifo(path, 0o600) }
+	large := func(path string) error { return os.WriteFile(path, make([]byte, 4<<20+1), 0o600) }
+	for _, c := range []struct {
+		file string
+		make func(path string) error
+		why  string
+	}{
+		{"Release", link, "Release is not a regular file"},
+		{"holdfast_2_all.deb", link, "holdfast_2_all.deb is not a regular file"},
+		{"InRelease", link, "InRelease is not a regular file"},
+		{"wanted", fifo, "wanted is not a regular file"},
+		{"Release", large, "Release is larger than 4 MiB"},
+		{"Packages", large, "Packages is larger than 4 MiB"},
+	} {
+		bad := filepath.Join(t.TempDir(), "packages")
+		require.NoError(t, os.CopyFS(bad, os.DirFS(folder)))
+		require.NoError(t, os.RemoveAll(filepath.Join(bad, c.file)))
+		require.NoError(t, c.make(filepath.Join(bad, c.file)))
+		image := f.image(bad)
+		for _, job := range []string{download, install} {
+			f.refused("is damaged: .*"+c.why, job, image)
+		}
+	}
+	require.Equal(t, "holdfast=1", f.packages())
+}
+
 func TestNeverRemovesXen(t *testing.T) {
 	f := newDebian(t, deb{name: "xen-utils-4.20", version: "1"}, deb{name: "tool", version: "1", control: "Essential: yes\n"})
 	f.offer("trixie", deb{name: "tool", version: "2", control: "Essential: yes\nConflicts: xen-utils-4.20\n"})

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -19,6 +20,9 @@ var (
 	releaseCodename = regexp.MustCompile(`(?m)^VERSION_CODENAME="?([^"\n]*)`)
 	packageName     = regexp.MustCompile(`^[a-z0-9][a-z0-9+.-]*[a-z0-9+]$`)
 )
+
+// maxIndexBytes bounds the files of a kit that are not packages, which are read into memory. Packages needs about 1 KiB for each.
+const maxIndexBytes = 4 << 20
 
 // kit is a mounted installation image. Its folder /packages is a flat apt repository.
 type kit struct {
@@ -44,7 +48,7 @@ func (m machine) openKit(image string) (*kit, error) {
 	err := m.Run.Do("mount", "-t", "iso9660", "-o", "loop,ro,nodev,nosuid,noexec", image, k.mountPoint())
 	if err != nil {
 		err = fmt.Errorf("%s cannot be mounted: %s", k.name, lastMessages(err))
-	} else {
+	} else if err = k.checkFiles(); err == nil {
 		err = k.identify()
 	}
 	if err != nil {
@@ -85,6 +89,30 @@ func checkImage(image string) error {
 	}
 	if whole := int64(binary.LittleEndian.Uint32(descriptor[sizeOffset:])) * sectorBytes; info.Size() < whole {
 		return fmt.Errorf("the kit %s is damaged: it has only %d of %d bytes. Upload it again", info.Name(), info.Size(), whole)
+	}
+	return nil
+}
+
+// checkFiles makes sure that every read of the repository ends, including those of apt. A link could lead to a device of this machine.
+// The mount is read-only, so the result stays true.
+func (k *kit) checkFiles() error {
+	err := filepath.WalkDir(k.file(""), func(_ string, entry fs.DirEntry, err error) error {
+		if err != nil || entry.IsDir() {
+			return err
+		}
+		info, err := entry.Info()
+		switch name := entry.Name(); {
+		case err != nil:
+			return err
+		case !info.Mode().IsRegular():
+			return fmt.Errorf("%s is not a regular file", name)
+		case filepath.Ext(name) != ".deb" && info.Size() > maxIndexBytes:
+			return fmt.Errorf("%s is larger than %d MiB", name, maxIndexBytes>>20)
+		}
+		return nil
+	})
+	if err != nil && !errors.Is(err, fs.ErrNotExist) { // identify explains an image without that folder
+		return k.damaged(err)
 	}
 	return nil
 }
