@@ -206,3 +206,36 @@ func TestKernelBypassIsFoundAndEnded(t *testing.T) {
 		require.NoError(t, p.Remove())
 	})
 }
+
+// A plug that has lost packets behind its back releases as many of the next epoch with them.
+func TestKernelKeepsItsCountsWhenThinningBegins(t *testing.T) {
+	onWire(t, func(w *wire, p *Plug) {
+		marked := w.epoch(p)
+		if err := p.ThinAcks(true); err != nil {
+			t.Skip("the kernel cannot thin ACKs:", err)
+		}
+		w.send()
+		require.NoError(t, p.Release())
+		w.expect(marked)
+		require.NoError(t, p.Remove())
+	})
+}
+
+// Earlier releases made the queue without a clsact.
+func TestKernelReleasesNothingEarlyAfterAnUpgrade(t *testing.T) {
+	onWire(t, func(w *wire, p *Plug) {
+		require.NoError(t, netlink.QdiscDel(ingress(p.queue)))
+		p = w.restart(p)
+		require.NoError(t, p.Pass())
+		w.expect(w.transmit())
+		require.NoError(t, p.Hold())
+		marked := w.epoch(p)
+		if err := p.ThinAcks(true); err != nil {
+			t.Skip("the kernel cannot thin ACKs:", err)
+		}
+		w.send()
+		require.NoError(t, p.Release())
+		w.expect(marked)
+		require.NoError(t, p.Remove())
+	})
+}

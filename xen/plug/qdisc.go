@@ -21,6 +21,9 @@ const (
 )
 
 // qdiscs is the kernel's side of a buffer: a sch_prio with a sch_plug in each of two bands, or a single sch_plug.
+//
+// A clsact beside them has the filters. It must be there before the plugs are: adding or deleting it resets the device's other qdiscs
+// (qdisc_graft in net/sched/sch_api.c). A sch_plug then loses its packets but not its counts, and releases as many later ones too early.
 type qdiscs struct {
 	device netlink.Link
 	socket *os.File // for netlink: each answer of the guest waits for two commands, and to make a socket takes longer than both
@@ -34,21 +37,22 @@ func (q *qdiscs) find() (current int, complete bool, err error) {
 	if err != nil {
 		return 0, false, err
 	}
-	plugs := 0
+	plugs, hasClsact := 0, false
 	for _, qdisc := range list {
 		major, _ := netlink.MajorMinor(qdisc.Attrs().Handle)
 		switch prio, isPrio := qdisc.(*netlink.Prio); {
 		case isPrio && major == prioMajor:
 			current = int(prio.PriorityMap[0])
+		case qdisc.Type() == "clsact":
+			hasClsact = true
 		case qdisc.Type() != "plug":
 		case major == singleMajor:
 			q.single = true
-			return 0, true, nil
 		case major == bandMajor || major == bandMajor+1:
 			plugs++
 		}
 	}
-	return current, plugs == 2, nil
+	return current, hasClsact && (q.single || plugs == 2), nil
 }
 
 // build replaces the device's qdiscs with new ones that hold, and steers to band 0. The device is left down, and so drops all that
@@ -56,6 +60,9 @@ func (q *qdiscs) find() (current int, complete bool, err error) {
 func (q *qdiscs) build() error {
 	if err := netlink.LinkSetDown(q.device); err != nil {
 		return err
+	}
+	if err := netlink.QdiscAdd(ingress(q.device)); err != nil && !errors.Is(err, unix.EEXIST) {
+		return fmt.Errorf("add a qdisc for filters (module sch_ingress): %w", err)
 	}
 	// ENOENT: the device has only its default qdisc.
 	if _, err := q.request(unix.RTM_DELQDISC, 0, 0, netlink.HANDLE_ROOT); err != nil && !errors.Is(err, unix.ENOENT) {
