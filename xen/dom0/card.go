@@ -39,6 +39,12 @@ type card struct {
 // ThinAcks is that of the plug, unless the host's configuration forbids it.
 func (c *card) ThinAcks(on bool) error { return c.Plug.ThinAcks(on && !c.keepAcks) }
 
+// FilterBPDUs has the plug drop the guest's BPDUs, unless its configuration lets them pass.
+func (c *card) FilterBPDUs(guest hypervisor.Definition) error {
+	config, err := xlcfg.Parse(guest.Config)
+	return errors.Join(err, c.DropBPDUs(!config.PassesBPDUs()))
+}
+
 // unplugged reports whether the guest has put away its emulated card, because it uses that of Xen's kind. Nothing has to be done about this end then.
 func (c *card) unplugged() bool {
 	if !strings.HasSuffix(c.end, emulatedCard) {

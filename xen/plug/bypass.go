@@ -3,6 +3,7 @@ package plug
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 	"unsafe"
@@ -23,13 +24,19 @@ type bypass struct {
 
 // bypassState is the only value of the program's map. It is mapped, because an update by system call may tear the deadline.
 type bypassState struct {
-	deadline atomic.Int64  // nanoseconds of CLOCK_BOOTTIME
-	sent     atomic.Uint32 // the program sets it for every packet
+	deadline  atomic.Int64  // nanoseconds of CLOCK_BOOTTIME
+	sent      atomic.Uint32 // the program sets it for every packet
+	dropBPDUs atomic.Uint32 // not 0: the program does for its packets what the queue's filter does for the others
 }
 
 func bypassInstructions(state *ebpf.Map) asm.Instructions {
-	return asm.Instructions{
-		asm.FnKtimeGetBootNs.Call(),
+	checkSetting := asm.Instructions{
+		asm.LoadMapValue(asm.R2, state.FD(), 0),
+		asm.LoadMem(asm.R2, asm.R2, int16(unsafe.Offsetof(bypassState{}.dropBPDUs)), asm.Word),
+		asm.JEq.Imm(asm.R2, 0, notBPDU),
+	}
+	checkDeadline := asm.Instructions{
+		asm.FnKtimeGetBootNs.Call().WithSymbol(notBPDU),
 		asm.LoadMapValue(asm.R1, state.FD(), 0),
 		asm.StoreImm(asm.R1, int16(unsafe.Offsetof(bypassState{}.sent)), 1, asm.Word),
 		asm.LoadMem(asm.R2, asm.R1, int16(unsafe.Offsetof(bypassState{}.deadline)), asm.DWord),
@@ -39,6 +46,7 @@ func bypassInstructions(state *ebpf.Map) asm.Instructions {
 		asm.Mov.Imm(asm.R0, int32(netlink.TC_ACT_PIPE)).WithSymbol("expired"), // on to the redirect
 		asm.Return(),
 	}
+	return slices.Concat(checkSetting, dropBPDUInstructions(), checkDeadline)
 }
 
 // newBypass loads one whose deadline has passed. It needs Linux 5.8.

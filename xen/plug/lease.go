@@ -97,6 +97,9 @@ func (p *Plug) installBypass() (err error) {
 	if p.bypass, err = newBypass(); err != nil {
 		return err
 	}
+	if p.dropsBPDUs {
+		p.bypass.shared.dropBPDUs.Store(1)
+	}
 	if err = p.replaceFilter(); err != nil {
 		p.bypass.close()
 		p.bypass = nil

@@ -11,6 +11,7 @@
 //
 // Under a lease, a BPF program before the redirect lets packets go straight to the bridge, until a deadline that the kernel enforces.
 // With ThinAcks, other programs drop redundant TCP ACKs before the plug and on the way to the guest.
+// With DropBPDUs, one on the ifb and that of the lease drop the frames of the spanning tree.
 package plug
 
 import (
@@ -44,6 +45,8 @@ type Plug struct {
 	buffer  buffer
 	marks   int               // never changes
 	thinner *thinning.Thinner // nil unless ThinAcks is on
+
+	dropsBPDUs bool
 
 	bypass    *bypass // nil until the first lease; a change needs both locks
 	leaseEnd  time.Time

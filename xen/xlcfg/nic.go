@@ -27,6 +27,12 @@ const MaxNICs = 64
 // Disconnected is the bridge of a NIC that is connected to no network. Its script and VLANs count again when it gets another one.
 const Disconnected = "hf-disconnected"
 
+// passBPDUsKey is Holdfast's own setting, which xl ignores.
+const passBPDUsKey = "holdfast_pass_bpdus"
+
+// PassesBPDUs reports whether the guest may take part in the spanning tree of its networks.
+func (c Config) PassesBPDUs() bool { return c.Bool(passBPDUsKey, false) }
+
 // NICs returns the guest's NICs, in the order of the setting vif. Like xl, it skips options that it does not know.
 func (c Config) NICs() []NIC {
 	nics := make([]NIC, len(c["vif"]))

@@ -45,3 +45,11 @@ func FuzzNIC(f *testing.F) {
 		require.Equal(t, want, Config{"vif": {SetOption(spec, "mac", want[0].MAC)}}.NICs())
 	})
 }
+
+func TestBPDUsPassOnlyOnRequest(t *testing.T) {
+	for text, passes := range map[string]bool{"": false, "holdfast_pass_bpdus = 0": false, "holdfast_pass_bpdus = 1": true} {
+		c, err := Parse(text)
+		require.NoError(t, err)
+		require.Equal(t, passes, c.PassesBPDUs(), text)
+	}
+}

@@ -272,7 +272,7 @@ func matchNICs(nics, old []xlcfg.NIC) []xlcfg.NIC {
 // publicSettings cannot hold a secret. Any other one may, as vncpasswd, vfb, the kernel's command line and QEMU's arguments do.
 var publicSettings = strings.Fields(`name uuid type builder memory maxmem vcpus maxvcpus cpus cpuid vif disk kernel ramdisk bootloader
 	firmware bios boot on_poweroff on_reboot on_crash on_watchdog tsc_mode viridian vnc vnclisten vga serial xen_platform_pci acpi_s3 acpi_s4
-	hdtype ms_vm_genid holdfast_agent localtime rtc_timeoffset`)
+	hdtype ms_vm_genid holdfast_agent holdfast_pass_bpdus localtime rtc_timeoffset`)
 
 const hidden = "(hidden)"
 

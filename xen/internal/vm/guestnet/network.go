@@ -75,6 +75,12 @@ type StreamDetector interface {
 	Streaming() bool
 }
 
+// BPDUFilter is a NIC that keeps the guest's spanning tree frames off the network, unless its definition allows them. Without it, or
+// after an error, a guest can get its hosts' switch ports disabled.
+type BPDUFilter interface {
+	FilterBPDUs(guest hypervisor.Definition) error
+}
+
 // Redirector is a NIC whose traffic can go through a tunnel. Without it a guest is cut off while its host's network is down.
 type Redirector interface {
 	Lead(hypervisor.Tunnel) error

@@ -20,7 +20,7 @@ import (
 type Port struct {
 	env        *vmenv.Env
 	network    Network
-	definition hypervisor.Definition
+	definition atomic.Pointer[hypervisor.Definition]
 	mirror     bool // packet mirroring is on
 
 	// The kernel can take long to create a device, and releases must not wait for that.
@@ -36,17 +36,25 @@ type Port struct {
 // NewPort returns the port of a VM. mirror turns on packet mirroring.
 func NewPort(env *vmenv.Env, network Network, definition hypervisor.Definition, mirror bool) *Port {
 	n := env.Node
-	return &Port{
-		env: env, network: network, definition: definition, mirror: mirror, from: n.Self(),
+	p := &Port{
+		env: env, network: network, mirror: mirror, from: n.Self(),
 		plugs: n.NewWorker(), tunnels: n.NewWorker(), mirroring: n.NewWorker(),
 	}
+	p.Redefine(definition)
+	return p
 }
 
 // Redefine takes over a changed definition, while the VM has no guest.
-func (p *Port) Redefine(definition hypervisor.Definition) { p.definition = definition }
+func (p *Port) Redefine(definition hypervisor.Definition) { p.definition.Store(&definition) }
 
-// Plug is Network.Plug. It is not for the loop.
-func (p *Port) Plug(domain hypervisor.Domain) ([]NIC, error) { return p.network.Plug(domain) }
+// Plug is Network.Plug, and also filters the guest's BPDUs. It is not for the loop.
+func (p *Port) Plug(domain hypervisor.Domain) ([]NIC, error) {
+	nics, err := p.network.Plug(domain)
+	definition := *p.definition.Load()
+	// A running guest whose plugs fail is destroyed, which a kernel without this filter is no reason for.
+	p.env.Failed("filter the guest's BPDUs", Each(nics, func(nic BPDUFilter) error { return nic.FilterBPDUs(definition) }))
+	return nics, err
+}
 
 // Unplug removes the plugs from NICs that the loop no longer uses. It is not for the loop.
 func (p *Port) Unplug(nics []NIC) {
@@ -138,7 +146,7 @@ type appliedRoutes struct {
 func (p *Port) reroute(announce bool) {
 	r := &p.router
 	r.wanted.Store(&routes{
-		definition: p.definition, carry: p.from != model.NoNode, carried: p.tunnelTo(p.from),
+		definition: *p.definition.Load(), carry: p.from != model.NoNode, carried: p.tunnelTo(p.from),
 		output: p.output, redirect: p.via != model.NoNode, redirected: p.tunnelTo(p.via),
 	})
 	if announce {
