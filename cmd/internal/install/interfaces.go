@@ -45,6 +45,9 @@ func (j *job) stanza() string {
 
 func (j *job) bondIface() iface {
 	options := fmt.Sprintf("\tbond-slaves %s\n\tbond-mode %s\n\tbond-miimon 100\n", strings.Join(nicNames(j.bond), " "), j.Network.bondMode())
+	if j.Network.bondMode() == bondLACP {
+		options += "\tbond-lacp-rate 1\n" // the bond gives a silent member up after 3 s, and not after 90
+	}
 	if j.Network.Address == dhcp {
 		options += "\thwaddress " + j.nic.mac + "\n" // the reservation must also hold if the first NIC is missing at boot
 	}
@@ -54,7 +57,6 @@ func (j *job) bondIface() iface {
 func (j *job) bridgeIface(port string) iface {
 	options := ""
 	if vlan := j.Network.VLAN; vlan != 0 {
-		// This comes before the guests' VLANs, which may fill the NIC's filter.
 		options = fmt.Sprintf("\tpost-up bridge vlan add dev %s vid %d\n", port, vlan) +
 			fmt.Sprintf("\tpost-up bridge vlan add dev %s vid %d self\n", hostprep.Bridge, vlan)
 	}

@@ -66,3 +66,9 @@ func TestVLANOfWitness(t *testing.T) {
 	assert.Contains(t, j.stanza(), "\niface vlan300 inet static\n")
 	assert.Contains(t, j.stanza(), "ip link add link enp101s0f0np0 name vlan300 type vlan id 300\n")
 }
+
+func TestLACPHasTheFastRate(t *testing.T) {
+	j := job{nic: nic{name: "eno1"}, bond: []nic{{name: "eno1"}, {name: "eno2"}}}
+	j.Network = network{Address: "10.0.0.13/24", BondMode: bondLACP}
+	assert.Contains(t, j.stanza(), "\tbond-mode 802.3ad\n\tbond-miimon 100\n\tbond-lacp-rate 1\n")
+}

@@ -26,6 +26,8 @@ type facts struct {
 	OldNBD    bool    `json:"oldNBD,omitempty"`   // see System
 	GuestMTU  int     `json:"guestMTU,omitempty"` // see readGuestMTU; 0: not known
 
+	SlowLACP []string `json:"slowLACP,omitempty"` // see readSlowLACP
+
 	Qualification Qualification `json:"qualification,omitzero"`
 }
 
@@ -84,6 +86,7 @@ func (c *Checker) gather(within time.Duration) (*facts, error) {
 	probes.Wait()
 	if !f.Simulated {
 		f.GuestMTU = readGuestMTU(c.cfg.System, f.Paths)
+		f.SlowLACP = readSlowLACP(c.cfg.System)
 	}
 	return f, nil
 }

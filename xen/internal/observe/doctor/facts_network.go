@@ -85,6 +85,17 @@ func readGuestMTU(system System, paths []path) (largest int) {
 	return largest
 }
 
+// readSlowLACP returns the Linux bonds that ask their switch for an LACP frame only every 30 s.
+func readSlowLACP(system System) (bonds []string) {
+	for _, name := range entries(system, filepath.Clean(netClass)) {
+		dir := netClass + name + "/bonding/"
+		if strings.HasPrefix(attribute(system, dir+"mode"), "802.3ad") && strings.HasPrefix(attribute(system, dir+"lacp_rate"), "slow") {
+			bonds = append(bonds, name)
+		}
+	}
+	return bonds
+}
+
 func isXenBackend(system System, name string) bool {
 	subsystem, _ := system.ReadLink(netClass + name + "/device/subsystem")
 	return filepath.Base(subsystem) == "xen-backend"

@@ -84,6 +84,7 @@ func checkLinks(s *survey, r *report) string {
 		}
 	}
 	for _, m := range inspected {
+		checkBonds(r, m)
 		for _, peer := range s.members {
 			if peer != m && s.replicate(m, peer) {
 				checkInterfaces(s, r, m, peer)
@@ -94,6 +95,15 @@ func checkLinks(s *survey, r *report) string {
 		return ""
 	}
 	return fmt.Sprintf("%s up, with round trips of at most %s.", count(links, "link"), milliseconds(longest))
+}
+
+// checkBonds makes up for the probes, which leave it to LACP to test the members of a bond.
+func checkBonds(r *report, m *member) {
+	for _, bond := range m.facts.SlowLACP {
+		it := about(m).of(bond + " on")
+		r.add(warning, it, "The bond %s has the slow LACP rate, so a NIC that fails and keeps its carrier loses traffic for 90 s.", it.name).
+			remedy("Set the fast rate, with bond-lacp-rate 1 in /etc/network/interfaces if you use ifupdown, and reboot %s.", m.Name)
+	}
 }
 
 func reportMissing(r *report, a, b *member, link string) {
