@@ -79,3 +79,42 @@ func TestSMARTReports(t *testing.T) {
 		assert.Equal(t, want, judge(output), output)
 	}
 }
+
+func TestSMARTReportsOfSSDs(t *testing.T) {
+	good, worn := health{verdict: v1.PhysicalDisk_GOOD}, failing("it is worn out")
+	for attribute, want := range map[string]health{
+		`"id":197,"name":"Pending_Sector_Count","raw":{"value":40}`:   failing("its count of unreadable sectors is 40"),
+		`"id":197,"name":"Current_Pending_ECC_Cnt","raw":{"value":1}`: good,
+		`"id":198,"name":"Uncor_Read_Error_Ct","raw":{"value":2}`:     failing("its count of uncorrectable sectors is 2"),
+		`"id":233,"name":"Media_Wearout_Indicator","value":2`:         good,
+		`"id":233,"name":"Media_Wearout_Indicator","value":1`:         worn,
+		`"id":233,"name":"Media_Wearout_Indicator","value":0`:         good,
+		`"id":230,"name":"Media_Wearout_Indicator","value":1`:         good,
+		`"id":177,"name":"Wear_Leveling_Count","value":1`:             worn,
+		`"id":202,"name":"Percent_Lifetime_Remain","value":0`:         worn,
+		`"id":202,"name":"Percent_Lifetime_Remain"`:                   good,
+	} {
+		output := `{"smart_support":{"available":true,"enabled":true},"smart_status":{"passed":true},` +
+			`"ata_smart_attributes":{"table":[{` + attribute + `}]}}`
+		assert.Equal(t, want, judge(output), attribute)
+	}
+}
+
+// The volumes of RAID controllers pass, whatever their disks do. smartctl tells of their SMART support only if it is asked.
+func TestNoVerdictWithoutSMART(t *testing.T) {
+	for _, support := range []string{`{"available":false}`, `{"available":true,"enabled":false}`} {
+		run := func(_, name string, args ...string) (string, error) {
+			switch {
+			case name == "lsblk":
+				return `{"blockdevices":[{"kname":"sda","path":"/dev/sda","type":"disk","size":1}]}`, nil
+			case slices.Contains(args, "--info"):
+				return `{"smart_status":{"passed":true},"smart_support":` + support + `}`, nil
+			}
+			return `{"smart_status":{"passed":true}}`, nil
+		}
+		m := &v1.Machine{}
+		require.NoError(t, Describe(&hostprep.System{Root: t.TempDir(), Run: run}, m))
+		require.Len(t, m.Disks, 1)
+		assert.Zero(t, m.Disks[0].Health, support)
+	}
+}
