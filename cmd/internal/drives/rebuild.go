@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
 	"slices"
 
 	"holdfast/cmd/internal/storage"
@@ -199,6 +200,9 @@ func (j *job) partition(arrays arraySet, systemBytes int64) error {
 func (j *job) join(arrays arraySet) {
 	for _, number := range slices.Sorted(maps.Keys(arrays)) {
 		a := arrays[number]
+		if number != storage.CopiesPartition {
+			j.then(func() error { return j.rebuildAtOnce(a) })
+		}
 		for _, d := range j.disks {
 			partition := d.Disk().Partition(number)
 			fresh, joined := a.on(d)
@@ -213,4 +217,13 @@ func (j *job) join(arrays arraySet) {
 			}
 		}
 	}
+}
+
+// rebuildAtOnce keeps an array that the machine boots from out of md's queue, until the next boot. md works on one array of a disk at
+// a time, in no useful order, and a rebuild or a check of the copies takes hours. The machine might not boot meanwhile.
+func (j *job) rebuildAtOnce(a *array) error {
+	if err := os.WriteFile(j.sysfs(a.name, "md/sync_force_parallel"), []byte("1"), 0o644); err != nil {
+		return fmt.Errorf("let the rebuild of %s begin at once: %w", a.name, err)
+	}
+	return nil
 }

@@ -221,3 +221,18 @@ func TestConfirmationCoversTheReplacedDisk(t *testing.T) {
 	require.Empty(t, dry.Error)
 	h.refuses("have changed", &v1.UseDisks{Use: "system", Disks: fresh, Replace: b, Revision: dry.Revision})
 }
+
+func TestSystemDoesNotWaitForTheRebuildOfCopies(t *testing.T) {
+	h, _, b := mirrored(t)
+	h.unplug(b)
+	parallel := map[string]string{} // when the array gets its new member
+	h.cut = func(command string) bool {
+		if words := strings.Fields(command); words[0] == "mdadm" && words[2] == "--add" {
+			array := filepath.Base(words[1])
+			parallel[array] = h.read("/sys/block/" + array + "/md/sync_force_parallel")
+		}
+		return false
+	}
+	h.use(request("system", h.plug(3)))
+	assert.Equal(t, map[string]string{"md2": "1", "md3": "1", "md4": ""}, parallel)
+}
