@@ -1,6 +1,8 @@
 package plug
 
 import (
+	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -11,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/xen/internal/base/openvswitch"
+	"holdfast/xen/internal/vlan"
 	"holdfast/xen/netdev"
 	"holdfast/xen/xlcfg"
 )
@@ -38,12 +41,12 @@ func tagged(frame []byte, id uint16) []byte {
 }
 
 // Announce tells the switches of the guest's network that the guest is here. It sends a frame with the guest's address
-// into the bridge that the card belongs to, in each of the card's VLANs.
+// into the bridge that the card belongs to, in each of the card's VLANs. Of very many VLANs, repeated calls take a few in turn.
 func (p *Plug) Announce() error {
 	p.announcer.mu.Lock()
 	defer p.announcer.mu.Unlock()
 	if err := p.announce(); err != nil {
-		p.announcer.reset() // the next attempt inherits nothing
+		p.announcer.reset() // the next attempt inherits no socket and no device
 		return fmt.Errorf("announce %s: %w", p.card, err)
 	}
 	return nil
@@ -66,14 +69,15 @@ func (p *Plug) announce() error {
 		return config.Inject(card.Attrs().Name, announcement(p.guest))
 	}
 	if netdev.FiltersVLANs(bridge) {
-		return announceOnUplinks(socket, card, announcement(p.guest))
+		return a.announceOnUplinks(p.guest)
 	}
+	a.schedules = nil // when the card returns from a redirection, the switches have to learn of all its VLANs at once
 	return send(socket, bridge, announcement(p.guest))
 }
 
 // announceOnUplinks sends a frame where a bridge would flood it if it came from the card. The bridge's own device
 // cannot send it: it has VLANs of its own, which are rarely the guest's.
-func announceOnUplinks(socket int, card netlink.Link, frame []byte) error {
+func (a *announcer) announceOnUplinks(guest net.HardwareAddr) error {
 	links, err := netdev.List()
 	if err != nil {
 		return err
@@ -82,24 +86,48 @@ func announceOnUplinks(socket int, card netlink.Link, frame []byte) error {
 	if err != nil {
 		return err
 	}
+	card := a.card.Attrs()
+	var used map[uint16]bool
+	if len(ports[card.Index].VLANs) > 2*vlansPerTurn {
+		used, err = usedVLANs(a.card, guest)
+	}
+	frame, earlier := announcement(guest), a.schedules
+	a.schedules = map[int]*schedule{} // an uplink that stops forwarding starts anew
 	for _, link := range links {
-		port := ports[link.Attrs().Index]
-		if link.Attrs().MasterIndex != card.Attrs().MasterIndex || !netdev.IsUplink(link) || !port.Forwarding {
+		index := link.Attrs().Index
+		if link.Attrs().MasterIndex != card.MasterIndex || !netdev.IsUplink(link) || !ports[index].Forwarding {
 			continue
 		}
-		var failure error
-		for _, own := range ports[card.Attrs().Index].VLANs {
-			switch m, carries := port.VLANs.Find(own.ID); {
-			case !carries || failure != nil:
-			case m.Untagged:
-				failure = send(socket, link, frame)
-			default:
-				failure = send(socket, link, tagged(frame, m.ID))
+		var carried vlan.Set
+		for _, own := range ports[card.Index].VLANs {
+			if m, carries := ports[index].VLANs.Find(own.ID); carries {
+				carried = append(carried, m)
 			}
 		}
-		err = errors.Join(err, failure)
+		a.schedules[index] = cmp.Or(earlier[index], &schedule{})
+		err = errors.Join(err, a.schedules[index].run(carried, ports[card.Index].VLANs.PVID(), used, func(m vlan.Member) error {
+			if m.Untagged {
+				return send(a.packets, link, frame)
+			}
+			return send(a.packets, link, tagged(frame, m.ID))
+		}))
 	}
 	return err
+}
+
+// usedVLANs returns those in which the bridge has recently seen a frame from the guest.
+func usedVLANs(card netlink.Link, guest net.HardwareAddr) (map[uint16]bool, error) {
+	entries, err := netlink.NeighList(card.Attrs().Index, unix.AF_BRIDGE)
+	if errors.Is(err, netlink.ErrDumpInterrupted) { // what is missing has its turn with the unused ones
+		err = nil
+	}
+	used := map[uint16]bool{}
+	for _, entry := range entries {
+		if bytes.Equal(entry.HardwareAddr, guest) {
+			used[uint16(entry.Vlan)] = true
+		}
+	}
+	return used, err
 }
 
 func send(socket int, device netlink.Link, frame []byte) error {

@@ -71,3 +71,36 @@ done`)
 		}, time.Minute, 50*time.Millisecond)
 	}
 }
+
+// A repeated announcement covers the VLAN that the guest uses, and few of the others.
+func TestAnnounceInManyVLANs(t *testing.T) {
+	spaces.Need(t)
+	host := spaces.Host(t, "hf-many")
+	if exec.Command("ip", "-n", "hf-many", "link", "add", "name", "xenbr0", "up", "type", "bridge", "vlan_filtering", "1").Run() != nil {
+		t.Skip("this kernel's bridges cannot filter VLANs")
+	}
+	spaces.Sh(t, `
+ip="ip -n hf-many"; bridge="bridge -n hf-many"
+$ip link add name switch up type bridge vlan_filtering 1
+$ip link add lan up master xenbr0 type veth peer name cable
+$ip link add vif7.0 up master xenbr0 type veth peer name guest
+$ip link set cable up master switch; $ip link set guest up
+for port in lan cable vif7.0; do $bridge vlan add dev $port vid 2-500; done`)
+	require.Eventually(t, func() bool {
+		return strings.Count(spaces.Sh(t, "bridge -n hf-many link"), "state forwarding") == 3
+	}, time.Minute, 50*time.Millisecond)
+	spaces.Sh(t, "bridge -n hf-many fdb add 00:16:3e:00:00:07 dev vif7.0 vlan 400 master static")
+	p := &Plug{card: "vif7.0", guest: net.HardwareAddr{0, 0x16, 0x3e, 0, 0, 7}}
+	defer p.announcer.close()
+	announce := func(want int) (learned string) {
+		spaces.Sh(t, "ip -n hf-many link set switch type bridge fdb_flush")
+		host(func() { assert.NoError(t, p.Announce()) })
+		require.Eventually(t, func() bool {
+			learned = spaces.Sh(t, "bridge -n hf-many fdb show br switch")
+			return strings.Count(learned, p.guest.String()) == want
+		}, time.Minute, 50*time.Millisecond)
+		return learned
+	}
+	announce(500)
+	require.Contains(t, announce(2+vlansPerTurn), p.guest.String()+" dev cable vlan 400 ")
+}

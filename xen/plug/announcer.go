@@ -18,6 +18,8 @@ type announcer struct {
 	changes      int          // a netlink socket for notifications about devices
 	card         netlink.Link // nil: it has to be looked up
 	bridge       netlink.Link // nil: the card is routed
+
+	schedules map[int]*schedule // by the index of the uplink; they outlast a reset
 }
 
 // refresh makes the sockets and devices ready for use. The caller holds the lock.
