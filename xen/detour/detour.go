@@ -293,6 +293,8 @@ func CarryOn(n Network, t tunnel.Tunnel) error {
 	if err == nil && len(n.VLANs) > 0 && netdev.FiltersVLANs(bridge) {
 		if err = netdev.SetVLANs(end, n.VLANs); err != nil {
 			err = errors.Join(err, netlink.LinkDel(end)) // it would lead into the default VLAN
+		} else {
+			err = netdev.ExtendTrunk(bridge, n.VLANs)
 		}
 	}
 	if err != nil {

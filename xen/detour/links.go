@@ -22,6 +22,8 @@ type Links struct {
 	root     netconf.Root // see Remember
 	file     string
 
+	trunkFailures trunkFailures
+
 	// These belong to the caller of Repair.
 	stored   []byte // what the file has
 	repaired int    // the version of the last topology
@@ -52,6 +54,7 @@ func (l *Links) Next() <-chan struct{} {
 // Watch begins to listen to the kernel. What prevents that makes looks slower and no worse.
 func Watch() *Links {
 	l := &Links{changed: true, next: make(chan struct{}), history: history{Ports: map[string]port{}, Bridges: map[string]int{}}}
+	l.trunkFailures.byNetwork = map[[2]string]trunkFailure{}
 	news, err := nl.Subscribe(unix.NETLINK_ROUTE, unix.RTNLGRP_LINK)
 	if err != nil {
 		l.deaf = true
@@ -80,6 +83,13 @@ func (l *Links) Close() {
 	if l.news != nil {
 		l.news.Close()
 	}
+}
+
+// expire makes the next look read the list of devices.
+func (l *Links) expire() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.changed = true
 }
 
 // list returns the host's devices as they are.

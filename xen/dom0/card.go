@@ -221,7 +221,7 @@ func tunnelOf(t hypervisor.Tunnel, number int) (tunnel.Tunnel, error) {
 	return tunnel.Tunnel{Number: uint32(t.VM)*mostCards + uint32(number), Here: t.Here.AsSlice(), There: t.There.AsSlice()}, nil
 }
 
-// Connected looks at the bridges of the guests' cards.
+// Connected looks at the bridges of the guests' cards, after it has given their trunks the guests' VLANs.
 func (h *Dom0) Connected(definitions []hypervisor.Definition) (bool, error) {
 	var all []detour.Network
 	var failures error
@@ -234,6 +234,7 @@ func (h *Dom0) Connected(definitions []hypervisor.Definition) (bool, error) {
 			}
 		}
 	}
+	failures = errors.Join(failures, h.links.ExtendTrunks(all))
 	works, err := h.links.Reach(all)
 	return works, errors.Join(failures, err)
 }

@@ -103,7 +103,7 @@ func restoreName(first, renamed string) error {
 	return nil
 }
 
-// joinVLANs puts the NICs of a new, paused domain into their VLANs. xl only hands vlan= to the hotplug script, and Xen's own scripts ignore it.
+// joinVLANs puts the NICs of a new, paused domain into their VLANs, and the bridges' trunks too. xl only hands vlan= to the hotplug script, and Xen's own scripts ignore it.
 func (d *domain) joinVLANs(definition hypervisor.Definition) error {
 	nics, err := nicsOf(definition)
 	for _, nic := range nics {
@@ -130,6 +130,9 @@ func (d *domain) setVLANs(nic int, vlans vlan.Set) error {
 		card, err := netlink.LinkByName(name)
 		if err == nil {
 			err = netdev.SetVLANs(card, vlans)
+		}
+		if err == nil {
+			err = netdev.ExtendTrunk(bridge, vlans)
 		}
 		if err != nil {
 			return err

@@ -17,12 +17,14 @@ const (
 	InterfacesFile = "/etc/network/interfaces"
 	// interfacesBackup is outside /etc/network, where ifupdown might read it.
 	interfacesBackup = "/var/backups/interfaces.before-holdfast"
+	// trunkAlias is netdev.TrunkAlias. That package builds only for Linux.
+	trunkAlias = "holdfast-trunk:"
 )
 
 // BridgeOptions returns the lines that make a stanza of ifupdown a bridge on a port, which is a NIC or a bond of some NICs. The bridge
-// has the port's MAC address, and the port carries all VLANs for the guests.
+// has the port's MAC address, and an alias that lets the daemon add the guests' VLANs to the port.
 //
-// Some NICs cannot filter so many VLANs, so that is left to the bridge. If it fails, the bridge must still come up, and the journal
+// Some NICs can filter only a few VLANs, so that is left to the bridge. If it fails, the bridge must still come up, and the journal
 // of networking.service says so.
 func BridgeOptions(port string, bonded ...string) string {
 	options := fmt.Sprintf(`	bridge_ports %s
@@ -39,7 +41,7 @@ func BridgeOptions(port string, bonded ...string) string {
 	for _, nic := range nics {
 		options += fmt.Sprintf("\tpost-up ethtool -K %s rx-vlan-filter off || echo '%[1]s keeps its hardware VLAN filter' >&2\n", nic)
 	}
-	return options + fmt.Sprintf("\tpost-up bridge vlan add dev %s vid 2-4094 || echo '%[1]s does not carry all VLANs of guests' >&2\n", port)
+	return options + fmt.Sprintf("\tpost-up ip link set dev $IFACE alias %s%s\n", trunkAlias, port)
 }
 
 // addBridge moves the address of a NIC to the bridge, from the next boot on. It never touches the running network, and leaves every

@@ -47,7 +47,7 @@ iface xenbr0 inet manual
 	bridge_vlan_aware yes
 	post-up ethtool -K eno1 rx-vlan-filter off || echo 'eno1 keeps its hardware VLAN filter' >&2
 	post-up ethtool -K eno2 rx-vlan-filter off || echo 'eno2 keeps its hardware VLAN filter' >&2
-	post-up bridge vlan add dev bond0 vid 2-4094 || echo 'bond0 does not carry all VLANs of guests' >&2
+	post-up ip link set dev $IFACE alias holdfast-trunk:bond0
 
 auto xenbr0.30
 iface xenbr0.30 inet dhcp

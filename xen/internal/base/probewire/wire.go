@@ -35,6 +35,8 @@ type Config struct {
 	Changed func() <-chan struct{}
 	// Switch returns the last known configuration of Open vSwitch.
 	Switch func() (openvswitch.Config, error)
+	// Prepare may give the uplinks the VLANs of some NICs, each time before the topology is read. It may be nil.
+	Prepare func([]NIC)
 }
 
 // Wire implements netprobe.Wire.
@@ -80,6 +82,7 @@ func (w *Wire) Networks() []netprobe.Network {
 	if time.Since(w.readAt) < maxAge {
 		return w.networks
 	}
+	w.prepare()
 	w.changed = w.cfg.Changed()
 	// While many guests start, the kernel may not get through its list. The sockets work meanwhile, and the next round tries again.
 	if t, err := readTopology(w.cfg.Switch, w.management); err == nil {
@@ -90,6 +93,17 @@ func (w *Wire) Networks() []netprobe.Network {
 		return w.unreadable(err)
 	}
 	return w.networks
+}
+
+func (w *Wire) prepare() {
+	if w.cfg.Prepare == nil {
+		return
+	}
+	nics := make([]NIC, len(w.nics))
+	for i, nic := range w.nics {
+		nics[i] = nic.NIC
+	}
+	w.cfg.Prepare(nics)
 }
 
 // unreadable returns one network that stands for those of all guests.
