@@ -20,6 +20,8 @@ import (
 const (
 	labelBytes    = 16
 	probeInterval = 100 * time.Millisecond
+	// settleRounds let both hosts hear all labels on a port that has just begun to forward.
+	settleRounds = 20
 	// maxHeard and maxFramesPerRound bound what a flood of frames can cost.
 	maxHeard, maxFramesPerRound = 64, 1024
 )
@@ -29,7 +31,33 @@ var etherType = binary.NativeEndian.Uint16([]byte{0x88, 0xb5})
 
 // Probe sends and receives labels until ctx ends. Unused NICs are up only meanwhile. configured has the host's IP address on each
 // replication link, by the link's name.
-func (h Host) Probe(ctx context.Context, configured map[string]string) (report Report, err error) {
+func (h Host) Probe(ctx context.Context, configured map[string]string) (Report, error) {
+	return h.probe(ctx, configured, func([]Interface) bool { return false })
+}
+
+// Search is like Probe, but ends by itself after some time, unless a usable NIC has a carrier and has heard nothing. Its cable may
+// lead through a switch with the classic spanning tree, which blocks a port for up to 50 s each time that it comes up.
+func (h Host) Search(ctx context.Context, configured map[string]string, least time.Duration) (Report, error) {
+	end, rounds := time.Now().Add(least), 0
+	return h.probe(ctx, configured, func(interfaces []Interface) bool {
+		rounds++
+		if slices.ContainsFunc(interfaces, mayBeBlocked) {
+			rounds = 0
+		}
+		return rounds >= settleRounds && time.Now().After(end)
+	})
+}
+
+func mayBeBlocked(i Interface) bool {
+	if !i.Usable || len(i.Heard) > 0 {
+		return false
+	}
+	device, err := netlink.LinkByName(i.Name)
+	return err == nil && device.Attrs().RawFlags&unix.IFF_LOWER_UP != 0
+}
+
+// probe asks after each round whether it is complete.
+func (h Host) probe(ctx context.Context, configured map[string]string, complete func([]Interface) bool) (report Report, err error) {
 	devices, err := netlink.LinkList()
 	if err != nil {
 		return report, fmt.Errorf("list the network interfaces: %w", err)
@@ -63,7 +91,7 @@ func (h Host) Probe(ctx context.Context, configured map[string]string) (report R
 			report.Networks = append(report.Networks, network)
 		}
 	}
-	return report, exchangeLabels(ctx, report.Interfaces, indexes)
+	return report, exchangeLabels(ctx, report.Interfaces, indexes, complete)
 }
 
 // raise brings a NIC up without ARP. If it is on the management network, it would otherwise answer for the management address, and
@@ -115,7 +143,7 @@ func (h Host) describe(device netlink.Link, devices []netlink.Link, addresses []
 }
 
 // exchangeLabels fills in Label and Heard. indexes are the kernel's numbers of the interfaces.
-func exchangeLabels(ctx context.Context, interfaces []Interface, indexes []int) error {
+func exchangeLabels(ctx context.Context, interfaces []Interface, indexes []int, complete func([]Interface) bool) error {
 	socket, err := unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, int(etherType))
 	if err != nil {
 		return fmt.Errorf("open a packet socket: %w", err)
@@ -137,7 +165,7 @@ func exchangeLabels(ctx context.Context, interfaces []Interface, indexes []int) 
 		case <-ctx.Done():
 		}
 		ended := ctx.Err() != nil
-		if err := receiveLabels(socket, interfaces, indexes); err != nil || ended {
+		if err := receiveLabels(socket, interfaces, indexes); err != nil || ended || complete(interfaces) {
 			return err
 		}
 	}

@@ -59,6 +59,8 @@ type Config struct {
 	Ranges []netip.Prefix
 	// ProbeTime is how long a sponsor looks for cables. It includes the time in which the NICs negotiate their speed.
 	ProbeTime time.Duration
+	// BlockedTime is how much longer it waits for a NIC that a switch may be blocking.
+	BlockedTime time.Duration
 	// Interval is the time between two looks at the machine's state.
 	Interval time.Duration
 }
@@ -75,8 +77,9 @@ type System interface {
 	// StartDaemon starts it unless it runs, and has it started after each boot.
 	StartDaemon(context.Context) error
 	RestartDaemon(context.Context) error
-	// Probe and Assign are those of cabling.Host.
+	// Probe, Search and Assign are those of cabling.Host.
 	Probe(ctx context.Context, configured map[string]string) (cabling.Report, error)
+	Search(ctx context.Context, configured map[string]string, least time.Duration) (cabling.Report, error)
 	Assign(link string, end cabling.End) error
 }
 

@@ -83,9 +83,9 @@ func (s *service) survey(ctx context.Context, c candidate) (*survey, error) {
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.ProbeTime)
+	ctx, cancel := context.WithTimeout(ctx, s.ProbeTime+s.BlockedTime)
 	defer cancel()
-	found.Cabling, err = s.System.Probe(ctx, linkAddresses(config.Network))
+	found.Cabling, err = s.System.Search(ctx, linkAddresses(config.Network), s.ProbeTime)
 	return found, err
 }
 

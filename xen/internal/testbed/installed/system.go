@@ -38,6 +38,13 @@ func (s system) Probe(ctx context.Context, configured map[string]string) (report
 	return report, err
 }
 
+func (s system) Search(ctx context.Context, configured map[string]string, least time.Duration) (report cabling.Report, err error) {
+	if s.inside != nil {
+		s.inside(func() { report, err = s.nics().Search(ctx, configured, least) })
+	}
+	return report, err
+}
+
 func (s system) Assign(link string, end cabling.End) (err error) {
 	if s.inside != nil {
 		s.inside(func() { err = s.nics().Assign(link, end) })

@@ -155,7 +155,7 @@ function addressStep() {
  * @returns {Step}
  */
 function verifyStep(sponsor) {
-  const waiting = machine.role === "host" ? "Looking for cables between the hosts, for about 15 seconds…" : "Asking the pool…";
+  const waiting = machine.role === "host" ? "Looking for cables between the hosts, for up to a minute…" : "Asking the pool…";
   const hint = "The one that you gave its installer, unless you have changed it.";
   const content = () => [
     h("p", null, `Go on only if the screen of ${sponsor.address} shows this fingerprint:`),
