@@ -15,8 +15,11 @@ const (
 	msrArchCapabilities = 0x10a
 )
 
-// featureLeaves says where CPUID has each of the first words of Xen's cpufeatureset.h. The two halves of msrArchCapabilities follow.
-var featureLeaves = []struct{ leaf, subleaf, register uint32 }{
+// archCapabilitiesWord and the next word are the two halves of msrArchCapabilities.
+const archCapabilitiesWord = 16
+
+// featureLeaves says where CPUID has each of the other words of Xen's cpufeatureset.h.
+var featureLeaves = map[int]struct{ leaf, subleaf, register uint32 }{
 	0:  {1, noSubleaf, leafEDX},
 	1:  {1, noSubleaf, leafECX},
 	2:  {0x80000001, noSubleaf, leafEDX},
@@ -33,11 +36,12 @@ var featureLeaves = []struct{ leaf, subleaf, register uint32 }{
 	13: {7, 2, leafEDX},
 	14: {7, 1, leafECX},
 	15: {7, 1, leafEDX},
+	18: {0x80000021, noSubleaf, leafECX},
 }
 
 // Features returns the policy's CPU features, in the words of GuestFeatures. A leaf that it lacks has none.
 func (p Policy) Features() []uint32 {
-	words := make([]uint32, len(featureLeaves))
+	words := make([]uint32, len(featureLeaves)+2)
 	for entry := range slices.Chunk(p.Leaves, leafBytes) {
 		for word, at := range featureLeaves {
 			if len(entry) == leafBytes && order.Uint32(entry) == at.leaf && order.Uint32(entry[4:]) == at.subleaf {
@@ -51,5 +55,6 @@ func (p Policy) Features() []uint32 {
 			capabilities = order.Uint64(entry[8:])
 		}
 	}
-	return append(words, uint32(capabilities), uint32(capabilities>>32))
+	words[archCapabilitiesWord], words[archCapabilitiesWord+1] = uint32(capabilities), uint32(capabilities>>32)
+	return words
 }

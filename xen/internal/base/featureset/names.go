@@ -41,4 +41,6 @@ var names = map[int]map[int]string{
 		0: "rdcl-no", 1: "eibrs", 4: "intel-ssb-no", 5: "mds-no", 6: "if-pschange-mc-no", 8: "taa-no", 13: "sbdr-ssdp-no",
 		14: "fbsdp-no", 15: "psdp-no", 20: "bhi-no", 24: "pbrsb-no", 26: "gds-no", 27: "rfds-no",
 	},
+	17: {30: "its-no"},
+	18: {1: "tsa-sq-no", 2: "tsa-l1-no"},
 }
