@@ -94,6 +94,9 @@ func (p *Primary) MirrorAck(now model.Time, m *model.Message, out *model.Effects
 	if m.Flags.Has(model.FlagOff) {
 		p.trimFor(now, m, out)
 	}
+	if m.Flags.Has(model.FlagOn) {
+		p.remoteProgress(now, m)
+	}
 	changed := false
 	for i := range p.ops.order {
 		o := p.ops.at(i)
@@ -237,7 +240,7 @@ func (p *Primary) ExtendTimeouts(now model.Time, by time.Duration) {
 }
 
 func (p *Primary) wakeOp(now model.Time, o *op, out *model.Effects) {
-	deadline := o.started.Add(p.cfg.IOTimeout)
+	deadline := p.working.deadline(local, o.started, p.cfg.IOTimeout)
 	switch {
 	case o.phase == phaseIntent && o.refused: // the disk has answered, so it cannot time out
 		retry := o.started.Add(p.cfg.Resend)
@@ -259,6 +262,7 @@ func (p *Primary) wakeOp(now model.Time, o *op, out *model.Effects) {
 	if o.busy&remote == 0 || p.remoteFailed {
 		return
 	}
+	deadline = p.working.deadline(remote, o.started, p.cfg.IOTimeout)
 	if now >= deadline && o.kind != opStable {
 		p.remoteFailed = true
 		if planted.On(planted.WriteTimesOut) {

@@ -33,7 +33,10 @@ type Config struct {
 	// Window is how many sectors the resyncs of all VMs may have in flight between a node and one peer; see Primary.Allow. More
 	// fills a faster link, and delays a guest's write to an extent that is being copied. 0: each VM copies by itself.
 	Window int64
-	// IOTimeout is the time after which a copy that did not complete an operation counts as failed.
+	// HoldWindow is how many scattered writes of an ft guest may wait for their checkpoint at first; the replica's speed adjusts that.
+	// More: the first burst needs fewer checkpoints, and delays output longer if the replica's disk is slow. 0: there is no bound.
+	HoldWindow int
+	// IOTimeout is the time after which a copy counts as failed if an operation waits for it, and its disks complete nothing.
 	IOTimeout time.Duration
 	// Resend is the time after which something unacknowledged is sent again.
 	Resend time.Duration
@@ -58,6 +61,8 @@ func (c *Config) Validate() error {
 		return fmt.Errorf("mirror: CopyDepth is %d; it must be at least 1", c.CopyDepth)
 	case c.Window < 0:
 		return fmt.Errorf("mirror: Window is %d; it must not be negative", c.Window)
+	case c.HoldWindow < 0:
+		return fmt.Errorf("mirror: HoldWindow is %d; it must not be negative", c.HoldWindow)
 	case c.IOTimeout <= 0 || c.Resend <= 0:
 		return fmt.Errorf("mirror: IOTimeout %v and Resend %v must be positive", c.IOTimeout, c.Resend)
 	case c.Compare < 0 || c.Linger < 0:

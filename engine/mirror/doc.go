@@ -34,7 +34,9 @@
 // Copies in sync are compared in the background, because nobody may read what changed on one of them; see comparison.
 //
 // In a VM of level ft the writes carry their epoch. The replica holds them back until the epoch's checkpoint is sealed
-// (R6). The guest need not wait for the other copy, because its output does (R1).
+// (R6). The guest need not wait for the other copy, because its output does (R1), but it may be only so far ahead (hold_window.go).
+//
+// A copy fails when an operation waits for it and its disks complete nothing. One that is only slow slows the guest (slow.go).
 //
 // # Refinements of R7
 //

@@ -38,6 +38,9 @@ func (p *Primary) issueWrite(now model.Time, o *op, out *model.Effects) {
 	if o.busy&remote != 0 {
 		p.lastSeq++
 		o.seq, o.epoch, o.hold = p.lastSeq, p.epoch, p.hold
+		if p.hold {
+			p.held.add(&o.io)
+		}
 		if !p.remoteFailed {
 			p.sendWrite(now, o, out)
 		}

@@ -36,6 +36,8 @@ type Primary struct {
 
 	disks      durability
 	flushAhead flushAhead
+	working    working
+	held       holdWindow
 
 	ops      table
 	marked   extentSet    // extents with write intent, on one of the copies at least
@@ -244,6 +246,7 @@ func (p *Primary) redo() {
 func (p *Primary) closeSession() {
 	p.remoteState, p.remoteFailed = Absent, false
 	p.session, p.connected, p.hold = 0, false, false
+	p.held = holdWindow{}
 	p.resync.stop()
 	p.sourceGone()
 	p.noteUnacknowledged()
@@ -266,6 +269,7 @@ func (p *Primary) sourceGone() {
 func (p *Primary) Disconnect(now model.Time, out *model.Effects) {
 	if p.remoteState == InSync {
 		p.remoteFailed, p.connected, p.session = true, false, 0
+		p.held = holdWindow{}
 		p.resync.stop()
 		p.sourceGone()
 	} else {
@@ -321,7 +325,7 @@ func (p *Primary) Request(now model.Time, io *model.IO, out *model.Effects) {
 func (p *Primary) admit(now model.Time, o *op, rank int, out *model.Effects) {
 	switch o.io.Op {
 	case model.OpWrite:
-		if p.blocked(o, rank) {
+		if p.held.full() || p.blocked(o, rank) {
 			o.phase, o.intents = phaseBlocked, false // its marks may be forgotten before it goes on
 			return
 		}

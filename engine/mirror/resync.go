@@ -52,6 +52,17 @@ type copySlot struct {
 	sending
 }
 
+// waitsFor returns the copies that can hold the slot up at present.
+func (s *copySlot) waitsFor() side {
+	switch {
+	case s.waits:
+		return local | remote
+	case s.sent && !s.writing:
+		return remote
+	}
+	return local
+}
+
 func (r *resync) init(cfg *Config) {
 	r.dirty = newExtentSet(cfg.Extents)
 	r.slots = make([]copySlot, cfg.CopyDepth)
@@ -351,14 +362,15 @@ func (p *Primary) wakeResync(now model.Time, out *model.Effects) {
 	} else if r.sendAt != model.Never {
 		p.wakeBy(r.sendAt)
 	}
-	if late := r.intentAt.Add(p.cfg.IOTimeout); r.intentID != 0 && now >= late {
+	if late := p.working.deadline(local, r.intentAt, p.cfg.IOTimeout); r.intentID != 0 && now >= late {
 		p.giveUpTarget()
 		return
 	} else if r.intentID != 0 {
 		p.wakeBy(late)
 	}
 	for s := range r.underWay {
-		if now >= s.started.Add(2*p.cfg.IOTimeout) {
+		deadline := p.working.deadline(s.waitsFor(), s.started, 2*p.cfg.IOTimeout)
+		if now >= deadline {
 			if p.mending() && !s.writing && (r.target == local || !s.sent) {
 				p.endMending(now) // the fault is not that of the copy that is mended
 				return
@@ -374,7 +386,7 @@ func (p *Primary) wakeResync(now model.Time, out *model.Effects) {
 			}
 		}
 		p.wakeAfter(now, s.due())
-		p.wakeBy(s.started.Add(2 * p.cfg.IOTimeout))
+		p.wakeBy(deadline)
 	}
 }
 

@@ -180,6 +180,9 @@ const (
 	// EventRebooting: Hosts are expected back from a planned reboot, so their silence is no reason to move their copies. The newest one
 	// counts. The runner has to end it if they do not return.
 	EventRebooting
+	// EventDiskProgress: operations on the copy of VM are waiting, and its disks still completed requests Duration ago. Time-outs for
+	// that copy count from then.
+	EventDiskProgress
 )
 
 var eventNames = [...]string{
@@ -196,6 +199,7 @@ var eventNames = [...]string{
 	EventMovable: "movable", EventOutputLease: "output-lease", EventTrimIntent: "trim-intent", EventCopyFailed: "copy-failed",
 	EventToolstack: "toolstack", EventAvoidRoute: "avoid-route", EventScrub: "scrub", EventBypassed: "bypassed",
 	EventUnadmitted: "unadmitted", EventRehomeAfter: "rehome-after", EventWithdrawn: "withdrawn", EventRebooting: "rebooting",
+	EventDiskProgress: "disk-progress",
 }
 
 func (k EventKind) String() string { return name(eventNames[:], int(k)) }

@@ -52,6 +52,7 @@ const (
 	MsgFlush
 	// MsgMirrorAck: VM, Session, Seq (every write up to it is done), ID (flush
 	// that is done, or 0). FlagOff asks the primary to trim the write intent, of which Data has the sender's (extent bitmap).
+	// FlagOn passes on an EventDiskProgress: Epoch is its Duration in microseconds. Earlier releases ignore that.
 	MsgMirrorAck
 	// MsgRead asks for data: VM, Gen, ID, IO, FlagFull for an extent that is to be copied. MsgReadDone carries it: VM, ID, Flags
 	// (FlagError, and FlagFull as it was asked).

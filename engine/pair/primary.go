@@ -26,7 +26,7 @@ type Timing struct {
 	// twice the usual time. So it does not flood a slow link, and tries a lossy one often.
 	Resend time.Duration
 	// AckTimeout is the silence after which the secondary counts as failed: neither an acknowledgement came, nor did more of
-	// the checkpoint get through. How long a checkpoint takes as a whole does not matter.
+	// the checkpoint get through, nor did its disk make progress. How long a checkpoint takes as a whole does not matter.
 	AckTimeout time.Duration
 	// EpochIdle takes the place of EpochMax for a guest that sends nothing, writes nothing and changes few pages (IdlePages). A broken
 	// stream may go unnoticed for that long, and a failover sets the guest back by up to that time. 0: EpochMax.
@@ -280,6 +280,13 @@ func (p *Primary) await(now model.Time) {
 // ExtendTimeout takes some time off the secondary's silence, because it could not answer then.
 func (p *Primary) ExtendTimeout(now model.Time, by time.Duration) {
 	p.heardAt = min(p.heardAt.Add(by), now)
+}
+
+// DiskProgress tells that the secondary's disk, for which a checkpoint may be waiting, was at work at some time. A barrier needs no disk.
+func (p *Primary) DiskProgress(at model.Time) {
+	if p.sent.Kind == model.MsgCheckpoint {
+		p.heardAt = max(p.heardAt, at)
+	}
 }
 
 // observe learns how long an acknowledgement takes.

@@ -20,6 +20,8 @@ func (v *VM) Event(ev *model.Event) (changed bool) {
 	case model.EventIntent:
 		v.disk.recorded(ev)
 		v.follow()
+	case model.EventDiskProgress:
+		v.diskProgress(ev)
 	case model.EventCaptured:
 		if v.pairing.captured(ev) {
 			v.shipping.boundary(ev.Epoch)
@@ -198,11 +200,14 @@ func (v *VM) fromSecondary(m *model.Message) {
 	}
 	switch m.Kind {
 	case model.MsgAck:
-		v.pairing.primary.Ack(v.now(), m, v.instance.gen, v.out())
+		v.pairing.acknowledged(m, v.instance.gen)
 	case model.MsgRefuse:
 		v.pairing.primary.Refused(m)
 	default:
 		v.disk.answered(m)
+		if m.Kind == model.MsgMirrorAck && m.Flags.Has(model.FlagOn) {
+			v.pairing.primary.DiskProgress(v.disk.mirror.RemoteWorkedAt())
+		}
 	}
 }
 

@@ -64,7 +64,22 @@ func (p *pairing) request(io *model.IO) {
 	}
 	if p.primary.Active(p.now()); io.Op == model.OpWrite {
 		p.primary.Wrote(p.now(), io.Count)
+		p.limitWrites()
 	}
+}
+
+// limitWrites ends an epoch whose writes are as many as the secondary's disk should get at once.
+func (p *pairing) limitWrites() {
+	if p.disk.mirror.WantsCheckpoint() {
+		p.primary.Full(p.now())
+	}
+}
+
+// acknowledged takes the secondary's acknowledgement of a checkpoint or barrier.
+func (p *pairing) acknowledged(m *model.Message, gen model.Gen) {
+	p.primary.Ack(p.now(), m, gen, p.out())
+	p.disk.mirror.Acknowledged(p.now(), p.primary.Acked(), p.out())
+	p.limitWrites()
 }
 
 // end forgets the primary's side with the instance.
@@ -117,6 +132,7 @@ func (p *pairing) capture(gen model.Gen, gone func() bool) {
 		return // the guest would stand still while the checkpoint before travels too
 	}
 	p.balks.ask(p.now())
+	p.disk.mirror.Capturing(p.now(), p.out())
 	p.primary.Capture(p.now(), gen, final, p.out())
 }
 
@@ -140,6 +156,7 @@ func (p *pairing) captured(ev *model.Event) bool {
 	if planted.On(planted.BoundaryShort) && last > 0 {
 		last--
 	}
+	p.disk.mirror.Shipped(ev.Epoch)
 	p.primary.Ship(p.now(), last, durable, p.out())
 	if ev.Flags.Has(model.FlagOn) && p.partner.peer().Protocol >= model.Protocol7 {
 		p.primary.AllowOverlap(p.now())

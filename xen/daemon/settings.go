@@ -38,7 +38,7 @@ func engineConfig(i *member.Identity) engine.Config {
 		Seed: uint64(i.ID), Timing: timing, Pair: pair, Lease: sharedstorage.Lease(),
 		// One blank extent stands for the disk of a VM that has none.
 		Mirror: mirror.Config{
-			Extents: 1, ExtentSectors: 1, ActiveExtents: 1024, Linger: 30 * time.Second, MarkAhead: 64, FlushAhead: 2,
+			Extents: 1, ExtentSectors: 1, ActiveExtents: 1024, Linger: 30 * time.Second, MarkAhead: 64, FlushAhead: 2, HoldWindow: 512,
 			BlockSectors: sums.Block / disk.Sector, CopyDepth: 64, Window: cluster.ResyncWindow / disk.Sector,
 			IOTimeout: member.DiskTimeout, Resend: time.Second, Compare: mirror.Week,
 		},
