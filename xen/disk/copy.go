@@ -41,6 +41,7 @@ type Copy struct {
 	lost  bool
 	thin  []layout.Part
 
+	marksDevice      device.Device // below marks
 	maybeUnallocated []layout.Part // see maybeUnallocatedParts
 	outside          []layout.Part // see outsideParts
 	scrub            *scrubProgress

@@ -287,7 +287,7 @@ func (c *Copy) openMarks(p Place) error {
 	}
 	m, err := marks.Open(d)
 	if err == nil && m.Head().Is(c.head) {
-		c.marks = m
+		c.marks, c.marksDevice = m, d
 		return nil
 	}
 	var inherited *marks.State
@@ -310,6 +310,7 @@ func (c *Copy) openMarks(p Place) error {
 				return err
 			}
 		}
+		c.marksDevice = d
 		if inherited != nil {
 			c.marks, err = marks.Grow(d, c.head, *inherited)
 		} else {

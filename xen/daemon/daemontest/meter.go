@@ -109,6 +109,7 @@ type systemDevice interface {
 	Evict(at, size int64)
 	Discard(at, size int64) error
 	NextData(at int64) int64
+	Progress() device.Progress
 }
 
 type meteredDevice struct {

@@ -19,22 +19,26 @@ const (
 // each commit. It enters every stretch, and then pays once. Of scattered writes few enter one: on average they cause as many zeros as they have bytes.
 //
 // The first write to a block that is shared with a snapshot costs the same, so the rest of such a stretch is written again as it is.
-func (f *file) writeAhead(at, size int64) {
+//
+// It returns the end of what it has written, or 0.
+func (f *file) writeAhead(at, size int64) (written int64) {
 	begin := (at + stretch - 1) / stretch * stretch
 	from, end := (at+size+block-1)/block*block, min(begin+stretch, f.size)
 	if size >= least || begin >= at+size || from >= end {
-		return
+		return 0
 	}
 	flags := f.extentFlags(from, end-from)
 	if flags&(unwritten|reflinked) == 0 || !f.writing.TryLock() {
-		return
+		return 0
 	}
 	defer f.writing.Unlock()
 	rest := make([]byte, end-from)
 	_, err := f.File.ReadAt(rest, from)
 	if err == nil && (flags&reflinked != 0 || IsBlank(rest)) { // the file system knows nothing of writes that are still in memory
 		_, _ = f.File.WriteAt(rest, from) // it changes nothing, whether it fails or not
+		return end
 	}
+	return 0
 }
 
 // WriteExactly is WriteAt without writing ahead, for a file whose other blocks are to stay shared.
@@ -43,6 +47,10 @@ func WriteExactly(d Device, b []byte, at int64) (int, error) {
 	if !is {
 		return d.WriteAt(b, at)
 	}
+	if err := f.pacer.BeginWrite(); err != nil {
+		return 0, err
+	}
+	defer f.pacer.EndWrite(f, at, int64(len(b)))
 	f.writing.RLock()
 	defer f.writing.RUnlock()
 	return f.File.WriteAt(b, at)

@@ -11,7 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
-	"sync/atomic"
+	"syscall"
 
 	"golang.org/x/sys/unix"
 
@@ -175,7 +175,8 @@ var (
 type file struct {
 	*os.File
 	size    int64
-	reading atomic.Int32 // reads under way
+	disk    uint64 // the number of the block device that it is, or lies on
+	pacer   Pacer
 	writing sync.RWMutex // writes share it; zeros that are written ahead have it alone
 
 	// shared is a second, read-only handle for flushes. The kernel holds a handle for a moment after its flush. An exclusive one
@@ -236,7 +237,10 @@ func claim(f *os.File, size int64) (Device, error) {
 		return fail(err)
 	}
 	d := &file{File: f, size: info.Size(), blockDevice: info.Mode()&fs.ModeDevice != 0}
+	stat := info.Sys().(*syscall.Stat_t)
+	d.disk = uint64(stat.Dev)
 	if d.blockDevice {
+		d.disk = uint64(stat.Rdev)
 		// Only this refuses a device that is mounted, or below another one.
 		own, err := os.OpenFile(f.Name(), os.O_RDWR|unix.O_EXCL, 0)
 		if errors.Is(err, unix.EBUSY) {
@@ -284,12 +288,17 @@ func (f *file) WriteAt(b []byte, at int64) (int, error) {
 	if len(b) >= least && IsBlank(b) && f.untouched(at, int64(len(b))) {
 		return len(b), nil
 	}
+	if err := f.pacer.BeginWrite(); err != nil {
+		return 0, err
+	}
 	f.writing.RLock()
 	n, err := f.writeSlices(b, at)
 	f.writing.RUnlock()
+	end := at + int64(n)
 	if err == nil {
-		f.writeAhead(at, int64(n))
+		end = max(end, f.writeAhead(at, int64(n)))
 	}
+	f.pacer.EndWrite(f, at, end-at)
 	return n, err
 }
 
@@ -325,7 +334,10 @@ func (f *file) Evict(at, size int64) {
 func (f *file) Size() int64 { return f.size }
 
 // Sync makes durable what was written, and of the file's own data what is needed to read it.
-func (f *file) Sync() error {
+func (f *file) Sync() error { return f.pacer.Sync(f) }
+
+// Flush implements Medium.
+func (f *file) Flush() error {
 	raw, err := cmp.Or(f.shared, f.File).SyscallConn()
 	if err != nil {
 		return err

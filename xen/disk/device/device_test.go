@@ -110,7 +110,7 @@ func TestReadAmongOthers(t *testing.T) {
 		require.NoError(t, err)
 	}
 	require.NoError(t, d.Sync())
-	d.(*file).reading.Add(1)
+	d.(*file).pacer.BeginRead()
 	for _, remembered := range []int64{size, page, 0} {
 		Evict(d, remembered, size)
 		got := make([]byte, size)

@@ -26,6 +26,10 @@ func (f *file) Discard(at, size int64) error {
 	if f.mayFree != nil && !f.mayFree() {
 		mode = unix.FALLOC_FL_ZERO_RANGE
 	}
+	if err := f.pacer.BeginWrite(); err != nil {
+		return err
+	}
+	defer f.pacer.EndWrite(f, at, 0) // the kernel does not leave it in the page cache
 	zeroed := false
 	err = raw.Control(func(fd uintptr) {
 		f.writing.RLock()

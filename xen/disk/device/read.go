@@ -13,8 +13,8 @@ const modest = 128 << 10
 // ReadAt reads. A goroutine that waits for a disk keeps its processor until Go's runtime notices, so a disk would get few of many reads at a time.
 // Therefore a read among others first asks for its place, and lets those others do so too.
 func (f *file) ReadAt(b []byte, at int64) (int, error) {
-	others := f.reading.Add(1) > 1 // one by itself is left to the kernel, which may read ahead
-	defer f.reading.Add(-1)
+	others := f.pacer.BeginRead() // one by itself is left to the kernel, which may read ahead
+	defer f.pacer.EndRead()
 	if others && len(b) <= modest {
 		if f.readOrAnnounce(b, at) {
 			return len(b), nil

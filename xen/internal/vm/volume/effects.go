@@ -77,14 +77,21 @@ func (v *Volume) trust(*model.Effect) {
 // markIntent adds extents to the write-intent log, and answers when that is durable.
 func (v *Volume) markIntent(e *model.Effect) {
 	c, id, round := v.copy.open, e.ID, v.io.round
-	refuse := func(err error) { v.node.Later(v.completion(model.EventIntent, id, err)) }
+	waiting := v.progress.begin()
+	refuse := func(err error) {
+		waiting.Add(-1)
+		v.node.Later(v.completion(model.EventIntent, id, err))
+	}
 	done := func(err error) {
 		if err == nil {
 			v.env.At(api.StageIntentMarked)
 		}
 		v.report(model.EventIntent, id, err)
 	}
-	durable := func(err error) { v.post(round, done, err) }
+	durable := func(err error) {
+		waiting.Add(-1)
+		v.post(round, done, err)
+	}
 	if c == nil {
 		refuse(errNotOpen)
 	} else if e.Data == nil {

@@ -71,6 +71,7 @@ func (v *Volume) start(op operation) {
 	}
 	fence.running.Add(1)
 	v.inFlight.Add(1)
+	waiting := v.progress.begin()
 	run := func() {
 		<-fence.lifted
 		err := v.held.writes.Settle(c, op.outsideEpoch)
@@ -79,6 +80,7 @@ func (v *Volume) start(op operation) {
 			err = op.do(c)
 			v.env.Stall.AddOperations(-1)
 		}
+		waiting.Add(-1)
 		fence.running.Done()
 		done, last := v.inRound(fence.round, op.done, err), v.inFlight.Add(-1) == 0
 		if !last || !v.node.TryInline(done) {
@@ -113,7 +115,9 @@ func (v *Volume) startDetached(do func(*disk.Copy) error) <-chan error {
 		result <- errNotOpen
 		return result
 	}
+	waiting := v.progress.begin()
 	v.io.running.Go(func() {
+		defer waiting.Add(-1)
 		<-lifted
 		result <- do(c)
 	})

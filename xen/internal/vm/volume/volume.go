@@ -49,6 +49,7 @@ type Volume struct {
 	copy     copyState
 	io       ioFence
 	inFlight atomic.Int32 // operations from start
+	progress progressWatch
 	payloads payloads
 	front    *frontend // of the instance or of a paused domain; nil: the disks are not offered
 	traffic  hypervisor.Traffic
@@ -117,6 +118,7 @@ const tidyInterval = 2 * time.Second
 
 // Poll does the periodic work. It is to be called every node.PollInterval.
 func (v *Volume) Poll() {
+	v.pollProgress()
 	v.watchForBypass()
 	v.reviewCommonState()
 	v.PollOffline()
