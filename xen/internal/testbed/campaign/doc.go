@@ -130,7 +130,7 @@
 // its files can share blocks. With :serial or :anonymous its volumes stand for block devices with or without serial numbers, which
 // cannot. :remote is at another site, and :witness is no host. Above 200, every fifth seed has silent faults, and the one after it
 // has rot and finite space. Those that end in 3 or 8 have unnoticed restores, and starts beside a host that is only cut off. Even seeds
-// without silent faults have snapshots.
+// without silent faults have snapshots. Those that end in 4 or 9 have slow disks.
 //
 // HOST$ runs a command of holdfast there, in the background if it ends with &. The operator presses Ctrl-C after 13 s, or 45 s in an
 // upgrade. A host is a member, any, or the one that is now a VM's primary, second or recovery host, is spare (it has no copy), has a kept
@@ -142,6 +142,8 @@
 //
 //	wait TIME, finish, interrupt      let time pass; wait for the commands in the background; press Ctrl-C in them
 //	latency TIME TIME                 that of links, and of disks
+//	slow-disk HOST TIME               from now on its disk needs that long for each scattered write; heal does not end it
+//	congest-disk HOST TIME            that disk is busy with other writes for so long, and no VM may lose a copy or move
 //	power-off HOST lose|keep|tear     cut the power, and choose the fate of unflushed writes
 //	power-on HOST, lose-site HOST     restore it; cut the power of all but that host
 //	kill HOST                         kill the daemon, which restarts after 100 ms

@@ -75,6 +75,9 @@ func Draw(seed uint64) *Plan {
 			a.protectNew(pick(a, a.hosts...), a.newVolume())
 		}
 	}
+	if hasSlowDisks(seed) {
+		a.slowDisks(seed)
+	}
 	a.risk = pick(a, 0.15, 0.35, 0.6)
 	kinds, count := a.drawEpisodes(), episodesPerPlan
 	if shared {

@@ -111,6 +111,9 @@ var verbs = map[string]verb{
 		return nil
 	}},
 
+	"slow-disk":    onWorld("HOST TIME", func(_ *world, a arguments) { a.hosts[0].storage.SetWriteTime(a.time(1)) }),
+	"congest-disk": {"HOST TIME", false, func(w *world, a arguments) error { return w.congestDisk(a.hosts[0], a.time(1)) }},
+
 	"cut-lan":         silentVerb("HOST both|sending|receiving", cutLAN),
 	"restart-switch":  silentVerb("silent|carrier TIME TIME", restartSwitch),
 	"lose-packets":    silentVerb("", losePackets),

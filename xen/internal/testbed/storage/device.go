@@ -38,6 +38,7 @@ type file struct {
 	vm     string
 	data   bool             // it holds the guest's data, not the write-intent log, the checksums or an epoch
 	undo   map[int64][]byte // the durable content of unflushed sectors, by offset
+	dirty  map[int64]bool   // the pages that the next flush of a slow disk has to write
 	holder *handle          // has it open; nil: nobody
 
 	unreadable map[int64]bool // by offset
@@ -281,6 +282,8 @@ type handle struct {
 	file *file
 	size int64
 
+	pacer device.Pacer // as in a real device
+
 	readOnly, closed bool
 }
 
@@ -320,6 +323,8 @@ func (h *handle) do(latency time.Duration, delay func(*disk.Health) time.Duratio
 }
 
 func (h *handle) ReadAt(b []byte, at int64) (n int, err error) {
+	h.pacer.BeginRead()
+	defer h.pacer.EndRead()
 	err = h.do(0, (*disk.Health).ReadDelay, (*disk.Health).Read, func(*disk.Health) (err error) {
 		if !h.file.isReadable(at, len(b)) {
 			return syscall.EIO
@@ -334,17 +339,28 @@ func (h *handle) ReadAt(b []byte, at int64) (n int, err error) {
 }
 
 func (h *handle) WriteAt(b []byte, at int64) (n int, err error) {
+	if err := h.pacer.BeginWrite(); err != nil {
+		return 0, err
+	}
+	defer func() { h.pacer.EndWrite(h, at, int64(n)) }()
 	err = h.do(0, (*disk.Health).WriteDelay, (*disk.Health).Flush, func(health *disk.Health) (err error) {
 		if err := h.checkWrite(health, at, at+int64(len(b))); err != nil {
 			return err
 		}
 		n, err = h.file.write(b, at)
+		h.m.s.markDirty(h.file, at, n)
 		return err
 	})
 	return n, err
 }
 
-func (h *handle) Sync() error {
+func (h *handle) Sync() error { return h.pacer.Sync(h) }
+
+// Flush implements device.Medium.
+func (h *handle) Flush() error {
+	if err := h.writeBack(); err != nil {
+		return err
+	}
 	return h.do(flushTime, (*disk.Health).ReadDelay, (*disk.Health).Flush, func(health *disk.Health) error {
 		if !health.IgnoreFlush {
 			h.file.flush()

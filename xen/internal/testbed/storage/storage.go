@@ -45,6 +45,7 @@ type Storage struct {
 	random   *rand.Rand
 	health   map[string]*disk.Health // by VM, or System
 	others   disk.Health             // of copies that health does not list yet
+	medium   medium
 	files    []*file
 	renames  []rename
 	crash    func()                // see CrashAfterRename
