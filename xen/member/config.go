@@ -95,7 +95,7 @@ type Disks struct {
 	Folder string `toml:"folder,omitempty"`
 	// CompareDays is in how many days both copies of each disk are compared once. 0 means 7.
 	CompareDays int `toml:"compare-days,omitempty"`
-	// TimeoutSeconds is how long a copy may take for an operation before it counts as failed. 0 means DiskTimeout. Short: a guest waits less for a disk
+	// TimeoutSeconds is how long a copy's disk may complete nothing before it counts as failed. 0 means DiskTimeout. Short: a guest waits less for a disk
 	// that hangs. Long: storage that changes its path meanwhile costs no resync.
 	TimeoutSeconds int `toml:"timeout-seconds,omitempty"`
 	// PollMicroseconds is how long this host busy-polls for the other one's next write before it sleeps. That costs up to one
