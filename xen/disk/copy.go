@@ -111,10 +111,19 @@ func (c *Copy) span(at int64, n int) (s span, begin, end int64) {
 func (c *Copy) Read(sector uint64, b []byte) error {
 	s, _, _ := c.span(int64(sector)*Sector, len(b))
 	c.judgeFirstUse(s)
-	err := c.get(sector, b, false)
+	err := c.Peek(sector, b)
 	if err == nil {
 		c.touch(s)
-	} else if errors.Is(err, errUnread) {
+	}
+	return err
+}
+
+// Peek is Read for a caller that does not build on the data unless a checksum identifies it. That is no use of the blocks, so the other
+// copy's version can still replace a doubtful one.
+func (c *Copy) Peek(sector uint64, b []byte) error {
+	err := c.get(sector, b, false)
+	if errors.Is(err, errUnread) {
+		s, _, _ := c.span(int64(sector)*Sector, len(b))
 		c.noteUnreadable(s)
 	}
 	return err

@@ -36,7 +36,14 @@ type Image struct {
 type copyReader struct{ *disk.Copy }
 
 func (c copyReader) ReadAt(b []byte, at int64) (int, error) {
-	if err := c.Read(uint64(at)/disk.Sector, b); err != nil {
+	return sectorReader(c.Read).ReadAt(b, at)
+}
+
+// sectorReader is an io.ReaderAt for whole sectors, on a copy's Read or Peek.
+type sectorReader func(sector uint64, b []byte) error
+
+func (read sectorReader) ReadAt(b []byte, at int64) (int, error) {
+	if err := read(uint64(at)/disk.Sector, b); err != nil {
 		return 0, err
 	}
 	return len(b), nil

@@ -216,7 +216,7 @@ func (v *Volume) ReadBlocks(ctx context.Context, q *BlockRequest) (*BlockReply, 
 	}
 	reply := &BlockReply{Data: map[int64][]byte{}, Sums: map[uint32]uint64{}}
 	readOpen := func(c *disk.Copy) error {
-		reply.fill(copyReader{c}, c.Head().Size, q.Blocks)
+		reply.fill(sectorReader(c.Peek), c.Head().Size, q.Blocks)
 		return nil
 	}
 	readClosed := func(c *disk.Closed) error {
