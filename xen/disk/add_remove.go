@@ -137,7 +137,7 @@ func (p Place) sumsOn(file device.Device) *sums.Sums {
 	if removed := p.removedParts(); removed != nil {
 		file = maskedSums{file, removed}
 	}
-	return sums.New(file)
+	return p.tableOn(file)
 }
 
 // maskedSums is a file of checksums in which those of some parts read as zeros.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"holdfast/xen/disk/device"
 	"holdfast/xen/disk/marks"
 	"holdfast/xen/disk/sums"
 )
@@ -62,7 +63,15 @@ func (p Place) openChecksums(size int64) (*checksums, error) {
 	if err != nil {
 		return nil, errors.Join(err, file.Close())
 	}
-	return &checksums{Sums: p.sumsOn(file), digests: sums.New(digests)}, nil
+	return &checksums{Sums: p.sumsOn(file), digests: p.tableOn(digests)}, nil
+}
+
+// tableOn returns the checksums or digests in a file. They have to be closed.
+func (p Place) tableOn(file device.Device) *sums.Sums {
+	if p.Cache == nil {
+		return sums.New(file)
+	}
+	return p.Cache.Open(file)
 }
 
 // Write replaces checksums whose data is not at hand, and clears their digests.

@@ -59,6 +59,8 @@ type Place struct {
 	Recent, Boot string
 	// Devices are how devices are opened; nil: as package device does.
 	Devices device.Opener
+	// Cache is the memory for the checksums and digests, which all copies of a host share; nil: the copy has its own.
+	Cache *sums.Cache
 }
 
 // Disk is where one of the guest's disks is.

@@ -95,7 +95,7 @@ func (s *Stage) Devices() (device.Device, *sums.Sums, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	s.sums = sums.New(file)
+	s.sums = sums.NewSequential(file)
 	return s.file, s.sums, nil
 }
 

@@ -60,7 +60,7 @@ func (c *Copy) adoptSums(path string, part layout.Part) error {
 		return err
 	}
 	defer file.Close() // it was only read
-	staged, stagedBlocks := sums.New(file), file.Size()/sums.Bytes(sums.Block)
+	staged, stagedBlocks := sums.NewSequential(file), file.Size()/sums.Bytes(sums.Block)
 	blocks, _, _ := c.span(part.At, int(part.Size))
 	for x, last := c.extentsOf(blocks); x <= last; x++ {
 		sector, n := c.extent(x)

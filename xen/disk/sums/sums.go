@@ -2,13 +2,13 @@
 package sums
 
 import (
+	"container/list"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"maps"
+	"io/fs"
 	"slices"
-	"sync"
 
 	"holdfast/xen/disk/device"
 	"holdfast/xen/internal/base/iolock"
@@ -33,15 +33,17 @@ func Bytes(size int64) int64 { return (size + Block - 1) / Block * bytes }
 const (
 	pageSums = 1024             // of a page: 4 MiB of the disk
 	pageSize = pageSums * bytes // on the device
-	// most is how many pages are kept in memory: those of 8 GiB.
-	most = 2048
 )
 
 // page is a part of the sums in memory.
 type page struct {
+	table  *Sums
 	number int64
-	users  int  // goroutines that have it or wait for it; guarded by Sums.mu
-	loaded bool // it had its sums when it was last released; guarded by Sums.mu
+
+	// These are guarded by Cache.mu.
+	users             int           // goroutines that have it or wait for it
+	changed           bool          // it was dirty when it was last released
+	inLoaded, inClean *list.Element // in Sums.loaded and Cache.clean, or nil
 
 	mu    iolock.Mutex   // held while the page is used, read from the device or written to it
 	sums  *[pageSums]Sum // nil: not read yet
@@ -54,24 +56,28 @@ type page struct {
 // Random I/O on a large disk misses nearly every time, so a page that is being read or written delays only those who need that page.
 type Sums struct {
 	d     device.Device
-	mu    sync.Mutex // never held across I/O, or while waiting for a page
-	pages map[int64]*page
+	cache *Cache
+
+	// These are guarded by Cache.mu.
+	pages   map[int64]*page
+	loaded  list.List // the pages that have their sums, the least recently used first
+	changed int       // how many of those the device lacks
+	closed  bool
 
 	syncing iolock.Mutex // one Sync at a time, because the kernel reports a failed write to only one of them
 	failed  bool         // some may never be durable; guarded by syncing
 }
-
-// New returns the sums on a device.
-func New(d device.Device) *Sums { return &Sums{d: d, pages: map[int64]*page{}} }
 
 // each calls do for the parts of pages in which n sums from first on are, with the page locked. replaces: do overwrites all that it gets.
 func (s *Sums) each(first int64, n int, replaces bool, do func(part []Sum, at int, p *page)) error {
 	for at := 0; at < n; {
 		begin := int((first + int64(at)) % pageSums)
 		end := min(pageSums, begin+n-at)
-		p := s.acquire((first + int64(at)) / pageSums)
-		err := s.load(p, replaces && end-begin == pageSums)
-		if err == nil {
+		p, err := s.acquire((first + int64(at)) / pageSums)
+		if err != nil {
+			return err
+		}
+		if err = s.load(p, replaces && end-begin == pageSums); err == nil {
 			do(p.sums[begin:end], at, p)
 		}
 		if s.release(p, false); err != nil {
@@ -83,28 +89,36 @@ func (s *Sums) each(first int64, n int, replaces bool, do func(part []Sum, at in
 }
 
 // acquire returns a page, locked. It may not have been read yet.
-func (s *Sums) acquire(number int64) *page {
-	s.mu.Lock()
+func (s *Sums) acquire(number int64) (*page, error) {
+	c := s.cache
+	c.mu.Lock()
+	if s.closed {
+		c.mu.Unlock()
+		return nil, errClosed
+	}
 	p := s.pages[number]
 	if p == nil {
-		p = &page{number: number}
+		p = &page{table: s, number: number}
 		s.pages[number] = p
+		c.pages++
 	}
 	p.users++
-	s.mu.Unlock()
+	c.mu.Unlock()
 	p.mu.Lock()
-	return p
+	return p, nil
 }
 
 // release unlocks a page. If nobody else wants it, it leaves memory when it is empty, or on request. dropped reports that.
 func (s *Sums) release(p *page, drop bool) (dropped bool) {
 	defer p.mu.Unlock()
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	c := s.cache
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	p.users--
-	p.loaded = p.sums != nil
-	if dropped = p.users == 0 && (drop || p.sums == nil); dropped {
-		delete(s.pages, p.number)
+	if dropped = p.users == 0 && (drop || p.sums == nil || s.closed); dropped {
+		c.remove(p)
+	} else if p.sums != nil {
+		c.touch(p)
 	}
 	return dropped
 }
@@ -133,27 +147,11 @@ func (s *Sums) load(p *page, blank bool) error {
 
 // evict makes room for one page if there are too many. The victim stays in the map until the device has it, or somebody could read an older one.
 func (s *Sums) evict() error {
-	for p := s.victim(); p != nil; p = s.victim() {
+	for p := s.cache.victim(s); p != nil; p = s.cache.victim(s) {
 		p.mu.Lock()
 		err := s.write(p)
 		if s.release(p, err == nil) || err != nil {
 			return err
-		}
-	}
-	return nil
-}
-
-// victim returns any page that nobody uses, with the caller as its user, or nil if none has to go.
-func (s *Sums) victim() *page {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if len(s.pages) <= most {
-		return nil
-	}
-	for _, p := range s.pages {
-		if p.users == 0 {
-			p.users++
-			return p
 		}
 	}
 	return nil
@@ -180,10 +178,10 @@ func (s *Sums) write(p *page) error {
 
 // Cached reports whether the sums of the blocks from first to last are in memory.
 func (s *Sums) Cached(first, last int64) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.cache.mu.Lock()
+	defer s.cache.mu.Unlock()
 	for number := first / pageSums; number <= last/pageSums; number++ {
-		if p := s.pages[number]; p == nil || !p.loaded {
+		if p := s.pages[number]; p == nil || p.inLoaded == nil {
 			return false
 		}
 	}
@@ -202,6 +200,9 @@ func (s *Sums) Write(first int64, sums []Sum) error {
 		p.dirty = true
 	})
 }
+
+// errClosed is returned after Close.
+var errClosed = fmt.Errorf("use the block checksums: %w", fs.ErrClosed)
 
 // errFailed is why nothing is durable after a Sync that failed: the kernel tells of that once, and takes for written what is not.
 var errFailed = errors.New("an earlier flush of the block checksums failed")
@@ -223,18 +224,48 @@ func (s *Sums) Sync() error {
 
 // WriteOut writes the pages that were changed before, without a sync. One that has left memory meanwhile was written first.
 func (s *Sums) WriteOut() error {
-	s.mu.Lock()
-	pages := slices.Collect(maps.Values(s.pages))
-	s.mu.Unlock()
-	for _, p := range pages {
-		p.mu.Lock()
-		err := s.write(p)
-		if p.mu.Unlock(); err != nil {
+	numbers, err := s.changedPages()
+	if err != nil {
+		return err
+	}
+	for _, number := range numbers {
+		p, err := s.acquire(number)
+		if err != nil {
+			return err
+		}
+		err = s.write(p)
+		if s.release(p, false); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// Close closes the device. What was not synced is lost.
-func (s *Sums) Close() error { return s.d.Close() }
+// changedPages returns the numbers of the pages that the device lacks, in its order.
+func (s *Sums) changedPages() (numbers []int64, err error) {
+	s.cache.mu.Lock()
+	defer s.cache.mu.Unlock()
+	if s.closed { // they were dropped
+		return nil, errClosed
+	}
+	for number, p := range s.pages {
+		if p.changed {
+			numbers = append(numbers, number)
+		}
+	}
+	slices.Sort(numbers)
+	return numbers, nil
+}
+
+// Close leaves the cache to the other tables, and closes the device. What was not synced is lost.
+func (s *Sums) Close() error {
+	s.cache.mu.Lock()
+	s.closed = true
+	for _, p := range s.pages {
+		if p.users == 0 {
+			s.cache.remove(p)
+		}
+	}
+	s.cache.mu.Unlock()
+	return s.d.Close()
+}

@@ -201,7 +201,7 @@ func (m *importCommands) fillDerived(ctx context.Context, p *plan, d *derivation
 		if err != nil {
 			return errors.Join(err, disk.Close())
 		}
-		disks = append(disks, snapstore.Target{Data: disk, Sums: sums.New(checksums)})
+		disks = append(disks, snapstore.Target{Data: disk, Sums: sums.NewSequential(checksums)})
 	}
 	return d.fill(ctx, p, disks, grant.Use)
 }

@@ -52,7 +52,7 @@ func (s *Store) write(folder string, m *Manifest, fill func(to []Target) error) 
 			return err
 		}
 		defer digests.Close()
-		targets = append(targets, Target{Data: data, Sums: sums.New(checksums), digests: sums.New(digests)})
+		targets = append(targets, Target{Data: data, Sums: sums.NewSequential(checksums), digests: sums.NewSequential(digests)})
 	}
 	if err := fill(targets); err != nil {
 		return err

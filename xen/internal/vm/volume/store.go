@@ -15,6 +15,7 @@ import (
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/device"
 	"holdfast/xen/disk/nbd"
+	"holdfast/xen/disk/sums"
 	"holdfast/xen/internal/base/claim"
 	"holdfast/xen/internal/base/space"
 	"holdfast/xen/internal/base/worker"
@@ -72,6 +73,7 @@ type Store struct {
 	claims    *claim.Table
 	space     *space.Ledger
 	snapshots *snapstore.Store
+	checksums *sums.Cache
 	sockets   *worker.Queue // opens and closes all listeners, so that two frontends never have one socket
 	orphans   *worker.Queue
 	backlog   backlog
@@ -92,7 +94,7 @@ func NewStore(cfg Config) *Store {
 		cfg.Listen = listenUnix
 	}
 	s := &Store{
-		cfg: cfg, sockets: cfg.Node.NewWorker(), orphans: cfg.Node.NewWorker(),
+		cfg: cfg, checksums: sums.NewCache(sums.HostBudget()), sockets: cfg.Node.NewWorker(), orphans: cfg.Node.NewWorker(),
 		orphansReleased: closedChannel(), releasing: map[string]*worker.Queue{}, released: map[model.VMID]*Released{},
 	}
 	devices := cfg.Devices
@@ -125,7 +127,7 @@ func (s *Store) Place(vm string) disk.Place { return s.placeOf(claim.Owner{Name:
 func (s *Store) placeOf(owner claim.Owner) disk.Place {
 	folder := url.PathEscape(owner.Name)
 	p := disk.Place{
-		Folder: filepath.Join(s.cfg.Folder, folder), KeepAdded: true,
+		Folder: filepath.Join(s.cfg.Folder, folder), KeepAdded: true, Cache: s.checksums,
 		Promises: filepath.Join(s.cfg.State, "promises-"+folder), Mounted: filepath.Join(s.cfg.State, "copies-mounted"),
 	}
 	if s.cfg.Boot != "" && s.cfg.Sockets != "" {
