@@ -45,7 +45,7 @@ func TestProbesOnLinuxBond(t *testing.T) {
 			a := spaces.Host(t, "hf-pa")
 			output, err := exec.Command("ip", "-n", "hf-pa", "link", "add", "name", "uplink", "type", "bond", "mode", mode, "miimon", "100").CombinedOutput()
 			if strings.Contains(string(output), "Unknown device type") {
-				t.Skip("this kernel has no bonds")
+				spaces.Unsupported(t, "this kernel has no bonds")
 			}
 			require.NoError(t, err, "%s", output)
 			b := cableForBond(t)

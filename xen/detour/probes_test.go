@@ -227,7 +227,7 @@ func TestProbesOnBridgesThatFilterVLANs(t *testing.T) {
 	a, b := spaces.Host(t, "hf-pa"), spaces.Host(t, "hf-pb")
 	for _, host := range []string{"hf-pa", "hf-pb"} {
 		if exec.Command("ip", "-n", host, "link", "add", "name", "br0", "up", "type", "bridge", "vlan_filtering", "1").Run() != nil {
-			t.Skip("this kernel's bridges cannot filter VLANs")
+			spaces.Unsupported(t, "this kernel's bridges cannot filter VLANs")
 		}
 	}
 	sw, client := startVLANSwitch(t)

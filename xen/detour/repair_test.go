@@ -261,7 +261,7 @@ func TestRepairKeepsVLANs(t *testing.T) {
 	h := newRepairHost(t, usualNetwork)
 	const filter = "ip link set xenbr0 type bridge vlan_filtering 1\n"
 	if exec.Command("ip", "netns", "exec", "hf-r", "sh", "-c", filter).Run() != nil {
-		t.Skip("this kernel's bridges cannot filter VLANs")
+		spaces.Unsupported(t, "this kernel's bridges cannot filter VLANs")
 	}
 	const trunk = "bridge vlan add dev lan vid 2-4094; bridge vlan add dev lan vid 30 pvid untagged\n"
 	const show = "bridge -compressvlans vlan show dev lan; bridge vlan show dev vif7.0"

@@ -43,7 +43,7 @@ func TestTrunkGetsOnlyTheVLANsThatAreNeeded(t *testing.T) {
 	spaces.Need(t)
 	host := spaces.Host(t, "hf-trunk")
 	if exec.Command("ip", "-n", "hf-trunk", "link", "add", "name", "own", "up", "type", "bridge", "vlan_filtering", "1").Run() != nil {
-		t.Skip("this kernel's bridges cannot filter VLANs")
+		spaces.Unsupported(t, "this kernel's bridges cannot filter VLANs")
 	}
 	const ifup = `
 ip -n hf-trunk link add name xenbr0 up type bridge vlan_filtering 1

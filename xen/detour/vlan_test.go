@@ -19,7 +19,7 @@ func TestDetourKeepsVLANs(t *testing.T) {
 	a, b := spaces.Host(t, "hf-va"), spaces.Host(t, "hf-vb")
 	guest, client := spaces.Host(t, "hf-vguest"), spaces.Host(t, "hf-vclient")
 	if exec.Command("ip", "-n", "hf-va", "link", "add", "name", "xenbr0", "type", "bridge", "vlan_filtering", "1").Run() != nil {
-		t.Skip("this kernel's bridges cannot filter VLANs")
+		spaces.Unsupported(t, "this kernel's bridges cannot filter VLANs")
 	}
 	spaces.Sh(t, `
 ip -n hf-vb link add name xenbr0 type bridge vlan_filtering 1

@@ -18,7 +18,7 @@ func TestAnnounceInVLANs(t *testing.T) {
 	spaces.Need(t)
 	host := spaces.Host(t, "hf-announce")
 	if exec.Command("ip", "-n", "hf-announce", "link", "add", "name", "xenbr0", "type", "bridge", "vlan_filtering", "1").Run() != nil {
-		t.Skip("this kernel's bridges cannot filter VLANs")
+		spaces.Unsupported(t, "this kernel's bridges cannot filter VLANs")
 	}
 	spaces.Sh(t, `
 ip="ip -n hf-announce"; vlan="bridge -n hf-announce vlan"
@@ -77,7 +77,7 @@ func TestAnnounceInManyVLANs(t *testing.T) {
 	spaces.Need(t)
 	host := spaces.Host(t, "hf-many")
 	if exec.Command("ip", "-n", "hf-many", "link", "add", "name", "xenbr0", "up", "type", "bridge", "vlan_filtering", "1").Run() != nil {
-		t.Skip("this kernel's bridges cannot filter VLANs")
+		spaces.Unsupported(t, "this kernel's bridges cannot filter VLANs")
 	}
 	spaces.Sh(t, `
 ip="ip -n hf-many"; bridge="bridge -n hf-many"

@@ -211,7 +211,7 @@ func TestKernelDropsBPDUsAtEveryLevel(t *testing.T) {
 				require.Equal(t, want, s.arriving(s.portB, func() {}), "without a daemon")
 			})
 			if !supported {
-				t.Skip("the kernel lacks a module of the plug")
+				spaces.Unsupported(t, "the kernel lacks a module of the plug")
 			}
 		})
 	}

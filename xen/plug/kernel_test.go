@@ -48,7 +48,7 @@ ip -n hf-wire link set guest up`)
 		test(w, p)
 	})
 	if !supported {
-		t.Skip("the kernel lacks a module of the plug")
+		spaces.Unsupported(t, "the kernel lacks a module of the plug")
 	}
 }
 
@@ -212,7 +212,7 @@ func TestKernelKeepsItsCountsWhenThinningBegins(t *testing.T) {
 	onWire(t, func(w *wire, p *Plug) {
 		marked := w.epoch(p)
 		if err := p.ThinAcks(true); err != nil {
-			t.Skip("the kernel cannot thin ACKs:", err)
+			spaces.Unsupported(t, "the kernel cannot thin ACKs:", err)
 		}
 		w.send()
 		require.NoError(t, p.Release())
@@ -231,7 +231,7 @@ func TestKernelReleasesNothingEarlyAfterAnUpgrade(t *testing.T) {
 		require.NoError(t, p.Hold())
 		marked := w.epoch(p)
 		if err := p.ThinAcks(true); err != nil {
-			t.Skip("the kernel cannot thin ACKs:", err)
+			spaces.Unsupported(t, "the kernel cannot thin ACKs:", err)
 		}
 		w.send()
 		require.NoError(t, p.Release())

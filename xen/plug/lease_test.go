@@ -9,12 +9,14 @@ import (
 	"github.com/cilium/ebpf"
 	"github.com/stretchr/testify/require"
 	"github.com/vishvananda/netlink"
+
+	"holdfast/xen/spaces"
 )
 
 func TestBypassFollowsItsDeadline(t *testing.T) {
 	b, err := newBypass()
 	if errors.Is(err, os.ErrPermission) || errors.Is(err, errors.ErrUnsupported) || errors.Is(err, ebpf.ErrNotSupported) {
-		t.Skip("BPF is not available:", err)
+		spaces.Unsupported(t, "BPF is not available:", err)
 	}
 	require.NoError(t, err)
 	defer b.close()

@@ -80,7 +80,7 @@ func TestKernelHoldsAWithheldAckLikeAnyOutput(t *testing.T) {
 			held := w.epoch(p)
 			require.NoError(t, p.Release())
 			w.expect(held)
-			t.Skip("the plug works, but the kernel cannot thin ACKs:", err)
+			spaces.Unsupported(t, "the plug works, but the kernel cannot thin ACKs:", err)
 		}
 		u := w.beginUpload(p, "vif7.0")
 		for range 2 {
@@ -141,7 +141,7 @@ tc -n hf-thinned filter add dev vif7.0 ingress u32 match u32 0 0 action mirred e
 		require.NoError(t, err)
 		defer p.hangUp()
 		if err := p.ThinAcks(true); err != nil {
-			t.Skip("the kernel cannot thin ACKs:", err)
+			spaces.Unsupported(t, "the kernel cannot thin ACKs:", err)
 		}
 		w := &wire{T: t, guest: link("guest")}
 		w.out = w.socket("guest")

@@ -15,11 +15,21 @@ import (
 func Need(t *testing.T) {
 	t.Helper()
 	if os.Getuid() != 0 {
-		t.Skip("network namespaces want root")
+		Unsupported(t, "network namespaces want root")
 	}
 	if exec.Command("sh", "-c", "n=hf-try$$; ip netns add $n && ip -n $n link add x type vxlan id 1 remote 10.0.0.2 dstport 4789; code=$?; ip netns del $n; exit $code").Run() != nil {
-		t.Skip("this machine has no network namespaces, or no tunnels")
+		Unsupported(t, "this machine has no network namespaces, or no tunnels")
 	}
+}
+
+// Unsupported skips a test because the kernel lacks something. The test fails instead if HOLDFAST_REQUIRE_KERNEL is 1, as it is under
+// xen/lab/kerneltest, whose kernel has all that hosts need.
+func Unsupported(t testing.TB, reason ...any) {
+	t.Helper()
+	if os.Getenv("HOLDFAST_REQUIRE_KERNEL") == "1" {
+		t.Fatal(append([]any{"HOLDFAST_REQUIRE_KERNEL=1, but"}, reason...)...)
+	}
+	t.Skip(reason...)
 }
 
 // Sh runs shell text.

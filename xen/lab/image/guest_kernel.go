@@ -38,6 +38,9 @@ func kernelRecipeOf(suite string) recipe {
 // kernelPackage matches the packages that hold a kernel or its modules. Their other dependencies only serve to install them.
 var kernelPackage = regexp.MustCompile(`^linux-(image|binary|modules)-\d`)
 
+// staticShell is the only other package that a kernel's recipe can ask for. It depends on nothing.
+const staticShell = "busybox-static"
+
 const modulesFile = "modules.cpio"
 
 // GuestKernel is an unmodified kernel of Debian, for a guest that boots it directly.
@@ -53,6 +56,11 @@ func BuildGuestKernel(ctx context.Context, o Options, debian int) (*GuestKernel,
 	if !known {
 		return nil, fmt.Errorf("%w: the kernel of Debian %d; the lab has those of 11 to 14", ErrPackage, debian)
 	}
+	return buildKernel(ctx, o, suite, suite, kernelRecipeOf(suite))
+}
+
+// buildKernel returns a suite's kernel with the modules and files of a recipe. The cache keeps one kernel for each name.
+func buildKernel(ctx context.Context, o Options, name, suite string, r recipe) (*GuestKernel, error) {
 	held, err := o.take(ctx)
 	if err != nil {
 		return nil, err
@@ -60,16 +68,17 @@ func BuildGuestKernel(ctx context.Context, o Options, debian int) (*GuestKernel,
 	defer held.Release()
 	b := newBuilder(o)
 	b.apt.suite, b.apt.dir = suite, filepath.Join(b.apt.dir, suite)
-	r := kernelRecipeOf(suite)
-	packages, err := b.packages(ctx, "lock-kernel-"+suite+".json", r)
+	packages, err := b.packages(ctx, "lock-kernel-"+name+".json", r)
 	if err != nil {
 		return nil, err
 	}
-	packages = slices.DeleteFunc(packages, func(p Package) bool { return !kernelPackage.MatchString(p.Name) })
-	if len(packages) == 0 {
+	isKernel := func(p Package) bool { return kernelPackage.MatchString(p.Name) }
+	packages = slices.DeleteFunc(packages, func(p Package) bool { return !isKernel(p) && p.Name != staticShell })
+	first := slices.IndexFunc(packages, isKernel)
+	if first < 0 {
 		return nil, fmt.Errorf("%w: no kernel in %s", ErrPackage, suite)
 	}
-	k := &GuestKernel{Version: packages[0].Version, dir: filepath.Join(o.Cache, "kernels", suite, digest(format, packages, r, packedFile))}
+	k := &GuestKernel{Version: packages[first].Version, dir: filepath.Join(o.Cache, "kernels", name, digest(format, packages, r, packedFile))}
 	if _, err := os.Stat(k.dir); !errors.Is(err, os.ErrNotExist) {
 		Touch(k.dir)
 		return k, err

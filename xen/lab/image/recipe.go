@@ -74,7 +74,7 @@ var dom0 = recipe{
 		"virtio_blk", "bridge", "xen-netback", "xen-blkback", "loop", "tun", "i6300esb", "crc32c-generic", "ext4",
 	},
 	Modules: []string{
-		"xen_wdt", "softdog", "nbd", "drbd", "sch_plug", "sch_netem", "sch_ingress", "sch_prio", "sch_htb", "sch_fq", "sch_tbf", "ifb", "act_mirred", "act_gact", "act_bpf", "vxlan",
+		"xen_wdt", "softdog", "nbd", "drbd", "sch_plug", "sch_netem", "sch_ingress", "sch_prio", "sch_htb", "sch_fq", "sch_tbf", "ifb", "act_mirred", "act_gact", "act_bpf", "vxlan", "wireguard",
 		"cls_u32", "cls_matchall", "cls_bpf", "cls_flower", "cls_basic", "dummy", "veth", "8021q", "dm-mod", "dm-log-writes", "dm-flakey", "dm-delay", "dm-snapshot",
 		"dm-thin-pool", "crc32c-intel", "virtio-rng", "e1000", "xen-pciback", "xen-scsiback",
 	},

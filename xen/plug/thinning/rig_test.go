@@ -60,7 +60,7 @@ tc -n hf-thin-host filter add dev queue ingress u32 match u32 0 0 action mirred 
 		}
 	})
 	if errors.Is(err, os.ErrPermission) && !errors.As(err, new(*ebpf.VerifierError)) || errors.Is(err, ebpf.ErrNotSupported) || errors.Is(err, unix.ENOENT) {
-		t.Skip("the kernel cannot thin ACKs:", err)
+		spaces.Unsupported(t, "the kernel cannot thin ACKs:", err)
 	}
 	require.NoError(t, err, fmt.Sprintf("%+v", errors.Unwrap(err)))
 }

@@ -43,7 +43,7 @@ func (x transfer) run(t *testing.T, thinned bool) (o outcome) {
 	require.NoError(t, err)
 	defer unix.Close(probe)
 	if err := unix.SetsockoptString(probe, unix.IPPROTO_TCP, unix.TCP_CONGESTION, x.congestion); err != nil {
-		t.Skipf("the kernel has no %s: %v", x.congestion, err)
+		spaces.Unsupported(t, "the kernel has no", x.congestion+":", err)
 	}
 	t.Run(fmt.Sprint("thinned=", thinned), func(t *testing.T) {
 		onRig(t, func(r *rig) {

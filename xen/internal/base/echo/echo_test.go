@@ -57,7 +57,7 @@ func (p *pair) listen(owner string) *Responder {
 	require.NoError(p, err)
 	p.Cleanup(func() { p.secondary(func() { _ = r.Close() }) })
 	if p.secondary(func() { err = r.Listen(p.to) }); errors.Is(err, unix.ENOENT) {
-		p.Skip(err) // the kernel lacks a module
+		spaces.Unsupported(p, err) // the kernel lacks a module
 	}
 	require.NoError(p, err)
 	return r
