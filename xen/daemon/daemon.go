@@ -57,6 +57,7 @@ func Run(ctx context.Context, cfg Config) error {
 	d.machines.Start()
 	go d.qualify.Run()
 	go d.history.Run()
+	go d.wireguard.Run()
 	if d.netcheck != nil {
 		go d.netcheck.Run()
 	}

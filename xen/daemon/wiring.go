@@ -49,6 +49,7 @@ import (
 	"holdfast/xen/internal/pool/overrides"
 	"holdfast/xen/internal/pool/placement"
 	"holdfast/xen/internal/pool/rpo"
+	"holdfast/xen/internal/pool/wireguard"
 	"holdfast/xen/internal/vm/bridgemap"
 	"holdfast/xen/internal/vm/checkpoint"
 	"holdfast/xen/internal/vm/guest"
@@ -75,6 +76,7 @@ type parts struct {
 	shared      *sharedstorage.Host
 	budget      *budget.Budget
 	bridges     *bridgemap.Map
+	peers       guestnet.Peers
 	guests      *guest.Host
 	cluster     *cluster.Cluster
 	operations  *operations.Registry
@@ -99,6 +101,7 @@ type parts struct {
 	manager     *manage.Manager
 	qualify     *qualify.Service
 	netcheck    *netcheck.Checker
+	wireguard   *wireguard.Keeper
 	remote      *remote.Server
 	diagnostics diagnostics
 	history     *history.Recorder
@@ -123,6 +126,7 @@ func (p *parts) open(ctx context.Context, cfg *Config) error {
 	}
 	p.openManagement(cfg)
 	p.openNetcheck(cfg)
+	p.openWireGuard(cfg)
 	p.openRemote(cfg)
 	p.openDiagnostics(cfg)
 	return nil
@@ -199,7 +203,7 @@ func (p *parts) openGuests(cfg *Config) {
 	p.guests = guest.NewHost(guest.Config{
 		Node: p.node, Events: p.events, Metrics: p.metrics, Breakpoints: &p.breakpoints, Links: &p.links, Health: p.health,
 		Hypervisor: cfg.Hypervisor, Toolstack: discs.Toolstack(p.bridges.Toolstack(), cfg.Disks.Folder),
-		Network: p.bridges.Network(guestnet.Of(cfg.Hypervisor)), Volumes: p.volumes,
+		Network: p.bridges.Network(guestnet.Of(cfg.Hypervisor)), Peers: &p.peers, Volumes: p.volumes,
 		Shared: p.shared, Budget: p.budget, DirtyPoll: cfg.DirtyPoll, PacketMirroring: !cfg.Quiet, RecoveryTestTime: cfg.RecoveryTestTime,
 		KernelAnswers:   cfg.KernelAnswers,
 		Issuer:          p.ticketIssuer(cfg),
@@ -346,6 +350,16 @@ func (p *parts) openNetcheck(cfg *Config) {
 			Local: p.bridges.Local,
 		})
 	}
+}
+
+func (p *parts) openWireGuard(cfg *Config) {
+	config := wireguard.Config{
+		Node: p.node, Cluster: p.cluster, Health: p.health, Peers: &p.peers, Self: link.FingerprintOf(cfg.Key.Public().(ed25519.PublicKey)),
+	}
+	if cfg.Hypervisor != nil {
+		config.Device = cfg.Hypervisor.WireGuard()
+	}
+	p.wireguard = wireguard.New(config)
 }
 
 func (p *parts) openDisruptions(cfg *Config) {

@@ -218,8 +218,13 @@ func tunnelOf(t hypervisor.Tunnel, number int) (tunnel.Tunnel, error) {
 	if number >= mostCards {
 		return tunnel.Tunnel{}, fmt.Errorf("guest NIC %d: only %d NICs can be redirected through the other host", number, mostCards)
 	}
-	return tunnel.Tunnel{Number: uint32(t.VM)*mostCards + uint32(number), Here: t.Here.AsSlice(), There: t.There.AsSlice()}, nil
+	return tunnel.Tunnel{
+		Number: uint32(t.VM)*mostCards + uint32(number), Self: t.Self, Peer: t.Peer, Here: t.Here.AsSlice(), There: t.There.AsSlice(),
+	}, nil
 }
+
+// WireGuard returns the device below all tunnels.
+func (h *Dom0) WireGuard() hypervisor.WireGuard { return &h.wireGuard }
 
 // Connected looks at the bridges of the guests' cards, after it has given their trunks the guests' VLANs.
 func (h *Dom0) Connected(definitions []hypervisor.Definition) (bool, error) {

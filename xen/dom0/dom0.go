@@ -23,6 +23,7 @@ import (
 	"holdfast/xen/internal/gueststate/transparent"
 	"holdfast/xen/overhear"
 	"holdfast/xen/toolstack"
+	"holdfast/xen/tunnel"
 	"holdfast/xen/xenstore"
 	"holdfast/xen/xlcfg"
 )
@@ -40,7 +41,8 @@ type Dom0 struct {
 	folder string
 	model  deviceModel
 	// carried are the tunnels that Drop may find. It is called in each failover, where a search for all possible ones would hold up the guest.
-	carried map[uint32]bool
+	carried   map[uint32]bool
+	wireGuard tunnel.Host
 
 	watchdog *hypercall.Xen // a handle of its own, so that a renewal waits for no other hypercall
 	records  bootRecords
@@ -86,7 +88,7 @@ func (h *Dom0) BePatient(times int) {
 // Close lets go of everything.
 func (h *Dom0) Close() error {
 	h.links.Close()
-	return errors.Join(h.backends.Close(), h.store.Close(), h.xen.Close(), h.watchdog.Close())
+	return errors.Join(h.wireGuard.Close(), h.backends.Close(), h.store.Close(), h.xen.Close(), h.watchdog.Close())
 }
 
 // Create has the toolstack make a domain.

@@ -8,7 +8,6 @@ package hypervisor
 import (
 	"context"
 	"errors"
-	"net/netip"
 
 	"holdfast/engine/model"
 	"holdfast/xen/disk/layout"
@@ -179,12 +178,6 @@ const (
 	Crashed // or nothing is left of it
 )
 
-// Tunnel leads a guest's network traffic from one host to another, between two addresses of a network that connects them.
-type Tunnel struct {
-	VM          model.VMID
-	Here, There netip.Addr
-}
-
 // Hypervisor makes and finds domains. Its methods may be called from several goroutines.
 type Hypervisor interface {
 	// Create makes a domain, paused. What there is by that name is ended first. What is to be remembered is so from its first moment on.
@@ -208,6 +201,8 @@ type Hypervisor interface {
 	// Carry takes the traffic of a guest on another host through a tunnel to the networks that its cards belong to on this one. Drop ends that.
 	Carry(definition Definition, t Tunnel) error
 	Drop(vm model.VMID) error
+	// WireGuard returns the device below all tunnels.
+	WireGuard() WireGuard
 	// Watch has call told, from some goroutine, that some domain may have ended.
 	Watch(call func()) error
 	// Close lets go of everything; domains stay as they are.

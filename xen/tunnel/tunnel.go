@@ -1,10 +1,19 @@
-// Package tunnel makes tunnels between two hosts, through which the kernel carries packets of a guest's network.
+// Package tunnel has the kernel carry guests' frames between two hosts, so that nothing stops when the daemon does.
+//
+//	guest's frame ─► VXLAN, a device for each Tunnel ─► WireGuard, one device for the Host ─► replication link
+//
+// WireGuard authenticates and encrypts. Its device takes packets of any size, and its UDP packets are fragmented as the link requires, so
+// a frame arrives whole without path MTU discovery.
+//
+// VXLAN runs between the link-local IPv6 addresses of the WireGuard devices. Linux then accepts a packet for the tunnel only from that
+// device (vxlan_vs_find_vni in drivers/net/vxlan/vxlan_core.c), although its socket listens on all of them.
 package tunnel
 
 import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"os"
 
 	"github.com/vishvananda/netlink"
@@ -16,14 +25,17 @@ import (
 type Tunnel struct {
 	// Number is the same at both ends, and no other tunnel's: 24 bits.
 	Number uint32
-	// Here and There are the hosts' addresses on a network between them.
+	// Self and Peer are the hosts' addresses inside WireGuard. They are zero if the other one runs the previous release, which has only
+	// plain VXLAN.
+	Self, Peer netip.Addr
+	// Here and There are the hosts' addresses on a network between them, for plain VXLAN.
 	Here, There net.IP
 }
 
 const (
-	// port is where hosts take the packets of tunnels: that of VXLAN, RFC 7348.
-	port = 4789
-	// frame is the largest packet of an ordinary guest. What does not fit into one of the network between the hosts goes in two.
+	// innerPort is that of VXLAN inside WireGuard, and plainPort that of RFC 7348.
+	innerPort, plainPort = 9475, 4789
+	// frame is the largest packet of an ordinary guest.
 	frame = 1500
 )
 
@@ -31,39 +43,61 @@ const (
 // It is left to the caller to add it to a bridge of Open vSwitch.
 // An end that leads elsewhere is replaced.
 func (t Tunnel) Open(name string, bridge netlink.Link) (end netlink.Link, made bool, err error) {
-	attributes := netlink.NewLinkAttrs()
-	attributes.Name, attributes.MTU = name, frame
+	want, err := t.device()
+	if err != nil {
+		return nil, false, err
+	}
+	want.Name, want.MTU = name, frame
 	if bridge != nil { // which takes no larger packets than the smallest of its ports
-		attributes.MTU = max(frame, bridge.Attrs().MTU)
+		want.MTU = max(frame, bridge.Attrs().MTU)
 	}
 	if netdev.IsLinuxBridge(bridge) {
-		attributes.MasterIndex = bridge.Attrs().Index
+		want.MasterIndex = bridge.Attrs().Index
 	}
-	onSwitch := bridge != nil && attributes.MasterIndex == 0
+	onSwitch := bridge != nil && want.MasterIndex == 0
 	if old, err := netlink.LinkByName(name); err == nil {
-		if t.leads(old) && (onSwitch || old.Attrs().MasterIndex == attributes.MasterIndex) {
+		if hasEndsOf(old, want) && (onSwitch || old.Attrs().MasterIndex == want.MasterIndex) {
 			return old, false, nil
 		}
 		if err := netlink.LinkDel(old); err != nil {
 			return nil, false, err
 		}
 	}
-	err = netlink.LinkAdd(&netlink.Vxlan{LinkAttrs: attributes, VxlanId: int(t.Number), SrcAddr: t.Here, Group: t.There, Port: port, Learning: true})
-	if err != nil {
+	if err := netlink.LinkAdd(want); err != nil {
 		return nil, false, fmt.Errorf("add a tunnel (module vxlan): %w", err)
 	}
 	if end, err = netlink.LinkByName(name); err != nil {
 		return nil, false, err
 	}
-	_ = os.WriteFile("/proc/sys/net/ipv6/conf/"+name+"/disable_ipv6", []byte("1"), 0) // the host itself has nothing to say there
+	_ = disableIPv6(name, "1") // the host itself has nothing to say there
 	if err := netlink.LinkSetUp(end); err != nil {
 		return nil, false, errors.Join(err, netlink.LinkDel(end))
 	}
 	return end, true, nil
 }
 
-// leads reports whether a device is an end of the tunnel.
-func (t Tunnel) leads(device netlink.Link) bool {
+// device describes this host's end, but for its place among the host's devices.
+func (t Tunnel) device() (*netlink.Vxlan, error) {
+	v := &netlink.Vxlan{LinkAttrs: netlink.NewLinkAttrs(), VxlanId: int(t.Number)}
+	if !t.Peer.IsValid() {
+		v.SrcAddr, v.Group, v.Port, v.Learning = t.Here, t.There, plainPort, true
+		return v, nil
+	}
+	below, err := netlink.LinkByName(Device)
+	if err != nil {
+		return nil, fmt.Errorf("find %s: %w", Device, err)
+	}
+	v.VtepDevIndex, v.SrcAddr, v.Group, v.Port = below.Attrs().Index, t.Self.AsSlice(), t.Peer.AsSlice(), innerPort
+	v.UDP6ZeroCSumTx, v.UDP6ZeroCSumRx = true, true // WireGuard detects damage
+	return v, nil
+}
+
+// hasEndsOf reports whether a device leads from and to the same places as another one.
+func hasEndsOf(device netlink.Link, want *netlink.Vxlan) bool {
 	v, is := device.(*netlink.Vxlan)
-	return is && v.VxlanId == int(t.Number) && v.Group.Equal(t.There) && v.SrcAddr.Equal(t.Here)
+	return is && v.VxlanId == want.VxlanId && v.Group.Equal(want.Group) && v.SrcAddr.Equal(want.SrcAddr) && v.VtepDevIndex == want.VtepDevIndex
+}
+
+func disableIPv6(device, value string) error {
+	return os.WriteFile("/proc/sys/net/ipv6/conf/"+device+"/disable_ipv6", []byte(value), 0)
 }

@@ -27,7 +27,8 @@ var ErrOff = errors.New("the host has no power")
 type Host struct {
 	toolstackHangs atomic.Bool
 
-	network *Network
+	network   *Network
+	wireGuard *WireGuard
 
 	mu      sync.Mutex
 	off     bool
@@ -72,6 +73,21 @@ func (h *Host) Carry(definition hypervisor.Definition, t hypervisor.Tunnel) erro
 	h.network.carriers.Store(definition.Name, h)
 	h.carried.Store(t.VM, definition.Name)
 	return nil
+}
+
+// WireGuard returns the host's device, which is a *WireGuard.
+func (h *Host) WireGuard() hypervisor.WireGuard { return h.wireGuard }
+
+// Redirection returns the tunnel through which the traffic of a guest on this host leaves, if it does.
+func (h *Host) Redirection(name string) (t hypervisor.Tunnel, redirected bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if d := h.domains[name]; d != nil {
+		if led := d.card.led.Load(); led != nil {
+			return *led, true
+		}
+	}
+	return t, false
 }
 
 // Carries reports whether the host does so.
@@ -135,6 +151,7 @@ func (h *Host) PowerOff() {
 	h.domains = map[string]*Domain{}
 	clear(h.remembered)
 	h.mu.Unlock()
+	h.wireGuard.Delete()
 	for _, d := range domains {
 		d.end()
 	}

@@ -19,6 +19,8 @@ type Network struct {
 	// DialDisk connects a guest to its disk; nil: nbdtest.Dial.
 	DialDisk func(socket string) (*nbdtest.Client, error)
 
+	mesh Mesh
+
 	mu    sync.Mutex
 	hosts []*Host
 	// complaints are what guests found wrong.
@@ -44,6 +46,7 @@ type questions struct{ before, since []func(uint64) }
 // NewHost adds a host.
 func (n *Network) NewHost() *Host {
 	h := &Host{network: n, domains: map[string]*Domain{}, boots: map[string]string{}, remembered: map[model.VMID]remembered{}}
+	h.wireGuard = n.mesh.NewWireGuard()
 	h.machine = hypervisor.Machine{Release: hypervisor.Release{Xen: "4.17.5", DeviceModel: "7.2.9"}, Free: 1 << 30, UEFI: true}
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -96,8 +99,8 @@ type Card struct {
 
 	host  *Host
 	guest string
-	led   atomic.Bool // its traffic leaves by way of another host
-	tells atomic.Bool // the host of the twin hears what clients ask
+	led   atomic.Pointer[hypervisor.Tunnel] // through which its traffic leaves; nil: it leaves from this host
+	tells atomic.Bool                       // the host of the twin hears what clients ask
 
 	answered atomic.Uint64 // how many requests
 
@@ -132,22 +135,26 @@ func (n *Network) hears(c *Card) {
 
 // connected reports whether there is a way between the card and the network.
 func (c *Card) connected() bool {
-	if !c.led.Load() {
+	led := c.led.Load()
+	if led == nil {
 		return !c.host.unplugged.Load()
+	}
+	if !c.host.wireGuard.Reaches(led.Peer) {
+		return false
 	}
 	carrier, there := c.host.network.carriers.Load(c.guest)
 	return there && carrier != c.host && !carrier.(*Host).unplugged.Load()
 }
 
 // Lead has the traffic leave by way of another host, and Back by this one.
-func (c *Card) Lead(hypervisor.Tunnel) error {
-	c.led.Store(true)
+func (c *Card) Lead(t hypervisor.Tunnel) error {
+	c.led.Store(&t)
 	return nil
 }
 
 // Back ends Lead.
 func (c *Card) Back() error {
-	c.led.Store(false)
+	c.led.Store(nil)
 	return nil
 }
 

@@ -1285,7 +1285,7 @@ func (x *Activity) GetDelays() []string {
 type FailedComponent struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Its kind: guest-network, guest-port, replication-link, management-network, copies-disk, system-disk, device-model, toolstack,
-	// cpu-features or network-buffer. Later releases may add more.
+	// cpu-features, network-buffer or tunnel. Later releases may add more.
 	Component string `protobuf:"bytes,1,opt,name=component,proto3" json:"component,omitempty"`
 	Member    string `protobuf:"bytes,2,opt,name=member,proto3" json:"member,omitempty"`
 	Name      string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"` // which one of its kind, such as a link, a bridge, a device or a VM; may be empty

@@ -15,6 +15,7 @@ const (
 	GuestPort         Component = "guest-port"
 	NetworkBuffer     Component = "network-buffer"
 	ReplicationLink   Component = "replication-link"
+	Tunnel            Component = "tunnel"
 	ManagementNetwork Component = "management-network"
 	CopiesDisk        Component = "copies-disk"
 	SystemDisk        Component = "system-disk"
@@ -92,6 +93,19 @@ var Table = []Row{
 		Reaction: atAllLevels("Replication uses the other link, or the management network"),
 		ToDo:     todo.LinkDown,
 		Advice:   "Check the cable.",
+	},
+	{
+		Component: Tunnel, Title: "tunnel", Failed: "does not work",
+		Evidence: "A full-size packet passes to the other host through WireGuard, and back",
+		MaxAge:   30 * time.Second,
+		Reaction: Reaction{
+			FT:      "Keeps running, but its traffic cannot be redirected",
+			HA:      "Keeps running, but its traffic cannot be redirected",
+			Restart: "Does not use it",
+		},
+		ToDo: todo.TunnelFailed,
+		Advice: "The traffic of VMs cannot be redirected after a NIC failure. Firewalls must allow UDP 9474 and its fragments on the replication links, " +
+			"and everything on the interface holdfast-wg.",
 	},
 	{
 		Component: ManagementNetwork, Title: "management network", Failed: "is down",

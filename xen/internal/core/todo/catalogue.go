@@ -42,6 +42,7 @@ var (
 var (
 	LinkDown         = define("LINK_DOWN", "A link between {member} and another member is down.")
 	LinkMissing      = define("LINK_MISSING", "{member} has no address on a link on which the other host has one.")
+	TunnelFailed     = define("TUNNEL_FAILED", "The tunnel for VMs' traffic from {member} to another host does not work.")
 	GuestNetworkDown = define("GUEST_NETWORK_DOWN", "The guest network on {member} is down.")
 	AddressesChanged = define("ADDRESSES_CHANGED", "{member} has new addresses, and no quorum with which to publish them.").resolvedBy("address NAME=ADDRESS")
 	PeerNotFound     = define("PEER_NOT_FOUND", "{member} does not answer at the address that was configured for it.").resolvedBy("address {member}=ADDRESS")

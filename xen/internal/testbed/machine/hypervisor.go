@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"net/netip"
 	"strings"
 	"time"
 
 	"holdfast/engine/model"
 	"holdfast/xen/hypervisor"
+	inmemory "holdfast/xen/hypervisor/memory"
 )
 
 // How long the toolstack and the guest take. Where the simulator has such a time, it is the same.
@@ -105,6 +107,26 @@ func (h host) Drop(id model.VMID) error {
 		maps.DeleteFunc(h.p.m.carried, func(_ *vm, t hypervisor.Tunnel) bool { return t.VM == id })
 		return nil
 	})
+}
+
+func (h host) WireGuard() hypervisor.WireGuard { return wireGuard{h.p.m.wireGuard, h.p} }
+
+// wireGuard is a machine's device, which a process that was killed no longer changes.
+type wireGuard struct {
+	*inmemory.WireGuard
+	p *Process
+}
+
+func (w wireGuard) Open(self netip.Addr) (key hypervisor.TunnelKey, err error) {
+	err = w.p.call(func() (err error) {
+		key, err = w.WireGuard.Open(self)
+		return err
+	})
+	return key, err
+}
+
+func (w wireGuard) SetPeers(peers []hypervisor.TunnelPeer) error {
+	return w.p.call(func() error { return w.WireGuard.SetPeers(peers) })
 }
 
 func (h host) Watch(call func()) error {

@@ -15,6 +15,7 @@ import (
 	"holdfast/sim/client"
 	"holdfast/sim/guest"
 	"holdfast/xen/hypervisor"
+	inmemory "holdfast/xen/hypervisor/memory"
 )
 
 // lanLatency is how long a packet takes between a client and a host.
@@ -26,6 +27,7 @@ type LAN struct {
 	timePerMiB time.Duration // of a guest's first copy
 	began      time.Time
 	reachable  func(from, to netip.Addr) bool
+	mesh       inmemory.Mesh
 	disks      sync.WaitGroup // the goroutines that do the guests' disk requests
 
 	mu         sync.Mutex
@@ -168,9 +170,10 @@ func (l *LAN) otherEnd(t hypervisor.Tunnel, end func(*Machine) hypervisor.Tunnel
 	if t == (hypervisor.Tunnel{}) {
 		return nil
 	}
-	reverse := hypervisor.Tunnel{VM: t.VM, Here: t.There, There: t.Here}
 	for _, m := range l.machines {
-		if m.alive() && end(m) == reverse && l.reachable(t.Here, t.There) {
+		e := end(m)
+		isReverse := e.VM == t.VM && e.Here == t.There && e.There == t.Here
+		if m.alive() && isReverse && m.wireGuard.Reaches(e.Peer) && l.reachable(t.Here, t.There) {
 			return m
 		}
 	}

@@ -6,6 +6,7 @@ import (
 
 	"holdfast/faults"
 	"holdfast/xen/hypervisor"
+	inmemory "holdfast/xen/hypervisor/memory"
 	"holdfast/xen/internal/testbed/storage"
 )
 
@@ -30,8 +31,9 @@ type Machine struct {
 	devices map[string]*blockDevice   // by the name of the VM
 	carried map[*vm]hypervisor.Tunnel // the guests on other hosts whose traffic it takes to the LAN
 
-	watchdog watchdog
-	path     storagePath
+	wireGuard *inmemory.WireGuard
+	watchdog  watchdog
+	path      storagePath
 }
 
 // NewMachine adds a machine that is powered on. Its disks are in a folder that exists.
@@ -45,6 +47,7 @@ func (l *LAN) NewMachine(name, folder string) (*Machine, error) {
 	m := &Machine{
 		Storage: disks, name: name, lan: l, changed: sync.NewCond(&l.mu), linkChanged: make(chan struct{}),
 		domains: map[*vm]*domain{}, devices: map[string]*blockDevice{}, carried: map[*vm]hypervisor.Tunnel{},
+		wireGuard: l.mesh.NewWireGuard(),
 	}
 	m.path.cut = map[string]bool{}
 	m.resetPath()
@@ -86,6 +89,7 @@ func (m *Machine) powerOff(unsynced faults.Unsynced) error {
 	}
 	clear(m.devices)
 	clear(m.carried)
+	m.wireGuard.Delete()
 	m.resetWatchdog()
 	m.resetPath()
 	m.changed.Broadcast()

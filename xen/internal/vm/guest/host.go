@@ -39,6 +39,7 @@ type Config struct {
 	Hypervisor hypervisor.Hypervisor
 	Toolstack  guestconfig.Toolstack
 	Network    guestnet.Network
+	Peers      *guestnet.Peers
 	Volumes    *volume.Store
 	Shared     *sharedstorage.Host
 	Issuer     *guestnet.Issuer // nil: this host's kernel answers no barriers
@@ -130,7 +131,7 @@ func (h *Host) add(id model.VMID, definition hypervisor.Definition) *VM {
 	env := &vmenv.Env{ID: id, Name: definition.Name, Node: c.Node, Events: c.Events, Metrics: c.Metrics, Breakpoints: c.Breakpoints}
 	v := &VM{
 		cfg: c, env: env, definition: definition, since: max(state.VM(id).Gen, state.Past(id)+1), memory: c.Budget.Account(),
-		worker: c.Node.NewWorker(), monitor: c.Node.NewWorker(), port: guestnet.NewPort(env, c.Network, definition, c.PacketMirroring),
+		worker: c.Node.NewWorker(), monitor: c.Node.NewWorker(), port: guestnet.NewPort(env, c.Network, c.Peers, definition, c.PacketMirroring),
 	}
 	v.volume = c.Volumes.New(env, definition, &v.memory, volumeUser{v})
 	v.shared = c.Shared.New(env, definition)

@@ -44,7 +44,7 @@ func (h *Host) destroyOrphan(d hypervisor.Remembered) {
 
 	// No definition is left, so this has only what it takes to remove a domain. The disks are not open, and stay as they are.
 	env := &vmenv.Env{ID: d.VM, Name: d.Name, Node: c.Node, Events: c.Events, Metrics: c.Metrics, Breakpoints: c.Breakpoints}
-	v := &VM{cfg: c, env: env, port: guestnet.NewPort(env, c.Network, hypervisor.Definition{Name: d.Name}, false)}
+	v := &VM{cfg: c, env: env, port: guestnet.NewPort(env, c.Network, c.Peers, hypervisor.Definition{Name: d.Name}, false)}
 	h.orphanWorker.Add(func() { v.removeRemembered(d.Domain) })
 	if h.vms[d.VM] == nil { // else another VM has the number by now
 		h.dropTunnel(d.VM)

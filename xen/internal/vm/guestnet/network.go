@@ -97,7 +97,7 @@ type Mirrorer interface {
 	Repeat(ctx context.Context, said [][]byte) (packets int, err error)
 }
 
-// Of returns the Network that a hypervisor brings with it. For Xen that is Linux bridges or Open vSwitch, sch_plug and VXLAN.
+// Of returns the Network that a hypervisor brings with it. For Xen that is Linux bridges or Open vSwitch, sch_plug, and VXLAN in WireGuard.
 func Of(h hypervisor.Hypervisor) Network { return builtIn{h} }
 
 type builtIn struct{ hypervisor.Hypervisor }

@@ -48,7 +48,7 @@ func TestGuestStallsWhileItsOutputIsHeld(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				env := &vmenv.Env{ID: 1, Name: "db", Node: nodetest.Open(t), Metrics: metrics.New("pool"), Breakpoints: &breakpoint.Set{}}
 				nic := &pluggedNIC{}
-				o := NewPort(env, nil, hypervisor.Definition{}, false).Attach([]NIC{nic}, true, runningGuest{})
+				o := NewPort(env, nil, new(Peers), hypervisor.Definition{}, false).Attach([]NIC{nic}, true, runningGuest{})
 				o.port.router.applied.clean = true // there is no network with tunnels to remove
 				nodetest.Run(t, env.Node)
 				var held string

@@ -1,7 +1,6 @@
 package guestnet
 
 import (
-	"net/netip"
 	"sync/atomic"
 	"time"
 
@@ -20,6 +19,7 @@ import (
 type Port struct {
 	env        *vmenv.Env
 	network    Network
+	peers      *Peers
 	definition atomic.Pointer[hypervisor.Definition]
 	mirror     bool // packet mirroring is on
 
@@ -34,10 +34,10 @@ type Port struct {
 }
 
 // NewPort returns the port of a VM. mirror turns on packet mirroring.
-func NewPort(env *vmenv.Env, network Network, definition hypervisor.Definition, mirror bool) *Port {
+func NewPort(env *vmenv.Env, network Network, peers *Peers, definition hypervisor.Definition, mirror bool) *Port {
 	n := env.Node
 	p := &Port{
-		env: env, network: network, mirror: mirror, from: n.Self(),
+		env: env, network: network, peers: peers, mirror: mirror, from: n.Self(),
 		plugs: n.NewWorker(), tunnels: n.NewWorker(), mirroring: n.NewWorker(),
 	}
 	p.Redefine(definition)
@@ -197,25 +197,4 @@ func (a *appliedRoutes) redirect(want *routes) error {
 		a.output, a.redirected = want.output, want.redirected
 	}
 	return err
-}
-
-// tunnelTo returns the tunnel to a member over the first A-link that works, or a zero one.
-func (p *Port) tunnelTo(member model.NodeID) hypervisor.Tunnel {
-	n := p.env.Node
-	if member == model.NoNode {
-		return hypervisor.Tunnel{}
-	}
-	for _, o := range n.Others() {
-		for _, l := range []model.Link{model.LinkA1, model.LinkA2} {
-			if o.ID != member || o.Up&(1<<l) == 0 {
-				continue
-			}
-			here, err := netip.ParseAddrPort(n.Member(n.Self()).Addresses[l])
-			there, e := netip.ParseAddrPort(n.Member(member).Addresses[l])
-			if err == nil && e == nil {
-				return hypervisor.Tunnel{VM: p.env.ID, Here: here.Addr(), There: there.Addr()}
-			}
-		}
-	}
-	return hypervisor.Tunnel{}
 }
