@@ -5,6 +5,7 @@ import (
 	"os"
 	"time"
 
+	"holdfast/engine/model"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/core/health"
 	"holdfast/xen/internal/vm/hostwatch"
@@ -22,6 +23,11 @@ func (p *parts) watchHost(cfg *Config) {
 		own := cfg.Members[cfg.Engine.ID].Addresses
 		addresses := hostwatch.Addresses{Root: "/", Own: own[:], Log: cfg.Log}
 		go addresses.Run(p.node.Context())
+		for _, link := range []model.Link{model.LinkA1, model.LinkA2} {
+			if own[link] != "" {
+				go hostwatch.LinkMTU{Node: p.node, Link: link, Log: cfg.Log}.Run()
+			}
+		}
 	}
 	model, modelled := cfg.Disks.Devices.(hostwatch.Prober)
 	if !cfg.InspectMachine && !modelled && cfg.Hooks.ProbeDisks == 0 {

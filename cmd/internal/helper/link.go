@@ -16,6 +16,10 @@ var links = []string{"a1", "a2"}
 // linkStanza is also written and parsed by xen/internal/base/cabling, which this package cannot import.
 const linkStanza = "# A replication link of Holdfast.\nauto %s\niface %s inet static\n    address %s\n"
 
+// jumboOption follows linkStanza, and does at each boot what allowJumboFrames does. Package cabling has the same, and explains it.
+const jumboOption = "    post-up ip route change %s dev $IFACE proto kernel scope link src %s mtu 1500 advmss 8960" +
+	" && ip link set dev $IFACE mtu 9000 || true\n"
+
 func linkFile(link string) string { return interfacesFolder + "/holdfast-" + link }
 
 // assignedTo returns what a link's file says, or nothing.
@@ -59,15 +63,26 @@ func (m machine) addLink(link *v1.HelperRequest_Link) (string, error) {
 	if _, old := m.assignedTo(link.Name); old != address && slices.Contains(nic.networks(), old) {
 		m.Do("ip", "address", "delete", old.String(), "dev", nic.Name)
 	}
-	m.Write(linkFile(link.Name), fmt.Sprintf(linkStanza, nic.Name, nic.Name, address))
+	m.Write(linkFile(link.Name), fmt.Sprintf(linkStanza, nic.Name, nic.Name, address)+fmt.Sprintf(jumboOption, address.Masked(), address.Addr()))
 	m.Do("ip", "address", "replace", address.String(), "dev", nic.Name)
 	// A probe of the cabling that was killed has left ARP off.
 	m.Do("ip", "link", "set", "dev", nic.Name, "arp", "on", "up")
 	if err := m.Err(); err != nil {
 		return "", err
 	}
+	m.allowJumboFrames(nic.Name, address)
 	_, err = member.ChangeAddresses(m.path(member.ConfigFile), config)
 	return fmt.Sprintf("%s has the address %s for link %s.", nic.Name, address, link.Name), err
+}
+
+// allowJumboFrames lets a NIC receive them. The route is limited first, so that the host sends none until its daemon has seen that they
+// arrive. If either step fails, the link works with the standard MTU.
+func (m machine) allowJumboFrames(nic string, address netip.Prefix) {
+	err := m.Run.Do("ip", "route", "change", address.Masked().String(), "dev", nic, "proto", "kernel", "scope", "link",
+		"src", address.Addr().String(), "mtu", "1500", "advmss", "8960")
+	if err == nil {
+		_ = m.Run.Do("ip", "link", "set", "dev", nic, "mtu", "9000")
+	}
 }
 
 // nicForLink refuses a NIC that has another use, and a link that still has another NIC. configured is its address in holdfast.toml.

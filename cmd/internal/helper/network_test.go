@@ -117,7 +117,12 @@ func TestAddLink(t *testing.T) {
 	for _, address := range []string{"203.0.113.5/30", "203.0.113.1/30", "203.0.113.1/30"} {
 		f.done(request, "a1", "eno2", address)
 	}
-	require.Equal(t, "# A replication link of Holdfast.\nauto eno2\niface eno2 inet static\n    address 203.0.113.1/30\n", f.Read(linkFile("a1")))
+	require.Equal(t, `# A replication link of Holdfast.
+auto eno2
+iface eno2 inet static
+    address 203.0.113.1/30
+    post-up ip route change 203.0.113.0/30 dev $IFACE proto kernel scope link src 203.0.113.1 mtu 1500 advmss 8960`+
+		" && ip link set dev $IFACE mtu 9000 || true\n", f.Read(linkFile("a1")))
 	require.Regexp(t, `(?s)# kept.*a1 = "203.0.113.1"`, f.Read(member.ConfigFile))
 	require.Equal(t, []string{"192.0.2.0/24", "198.51.100.0/24", "203.0.113.0/30"}, f.described().Networks)
 	f.refused("in use by a1", request, "a2", "eno2", "203.0.113.5/30")
@@ -126,4 +131,22 @@ func TestAddLink(t *testing.T) {
 	require.NoError(t, f.ip("link delete eno2"))
 	f.done(request, "a1", "eno3", "203.0.113.1/30")
 	require.Equal(t, "eno1:xenbr0 eno3:a1", f.uses())
+}
+
+func TestAddedLinkReceivesJumboFramesAndSendsNone(t *testing.T) {
+	f := newNetworked(t)
+	show := func(args ...string) string {
+		output, err := f.programs["ip"]("", args)
+		require.NoError(t, err)
+		return output
+	}
+	f.done(`{"addLink": {"name": "a1", "nic": "eno2", "address": "203.0.113.1/30"}}`)
+	require.Contains(t, show("link", "show", "eno2"), "mtu 9000")
+	require.Contains(t, show("route", "get", "203.0.113.2"), "mtu 1500")
+
+	// A macvlan device refuses an MTU above that of its parent, as a NIC without jumbo frames does.
+	require.NoError(t, f.ip("link add eno4 link switch3 type macvlan"))
+	f.write("/sys/class/net/eno4/device", "")
+	f.done(`{"addLink": {"name": "a2", "nic": "eno4", "address": "203.0.113.5/30"}}`)
+	require.Regexp(t, `(?s)mtu 1500.*203.0.113.5/30`, show("address", "show", "eno4"))
 }

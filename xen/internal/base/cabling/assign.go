@@ -23,7 +23,7 @@ type End struct {
 	Address netip.Prefix `json:"address"`
 }
 
-// stanza is the content of a link's file. See interfaces(5).
+// stanza begins a link's file. See interfaces(5).
 const stanza = "# A replication link of Holdfast.\nauto %s\niface %s inet static\n    address %s\n"
 
 func (h Host) file(link string) string { return filepath.Join(h.Folder, "holdfast-"+link) }
@@ -66,17 +66,28 @@ func (h Host) add(link string, end End) error {
 	if err != nil {
 		return err
 	}
-	if err := member.ReplaceFile(h.file(link), fmt.Appendf(nil, stanza, end.NIC, end.NIC, end.Address), 0o644); err != nil {
+	text := fmt.Appendf(nil, stanza, end.NIC, end.NIC, end.Address)
+	text = fmt.Appendf(text, jumboOption, end.Address.Masked(), end.Address.Addr())
+	if err := member.ReplaceFile(h.file(link), text, 0o644); err != nil {
 		return err
 	}
 	// A probe that was killed has left ARP off.
-	return errors.Join(netlink.AddrReplace(device, address), netlink.LinkSetARPOn(device), netlink.LinkSetUp(device))
+	if err := errors.Join(netlink.AddrReplace(device, address), netlink.LinkSetARPOn(device), netlink.LinkSetUp(device)); err != nil {
+		return err
+	}
+	allowJumboFrames(device, end.Address)
+	return nil
 }
 
 func (h Host) remove(link string, end End) error {
 	if device, address, err := end.resolve(); err == nil {
 		if err := netlink.AddrDel(device, address); err != nil && !errors.Is(err, unix.EADDRNOTAVAIL) {
 			return err
+		}
+		if device.Attrs().MTU == jumboMTU { // nothing would probe its next use
+			if err := netlink.LinkSetMTU(device, standardMTU); err != nil {
+				return err
+			}
 		}
 	}
 	return os.Remove(h.file(link))

@@ -4,6 +4,8 @@
 //
 // A probe's frames hold nothing but a random label for each interface, and are never answered. The hosts exchange their labels over an
 // authenticated connection. The package's only state is one ifupdown file for each link.
+//
+// Assign also lets a link's NIC receive jumbo frames. The daemon's MTUProber decides whether the host sends them.
 package cabling
 
 import (
