@@ -12,7 +12,9 @@ import (
 type netInterface struct {
 	Name   string       `json:"name,omitempty"`
 	Subnet netip.Prefix `json:"subnet,omitzero"`
-	MTU    int          `json:"mtu,omitempty"`
+	MTU    int          `json:"mtu,omitempty"` // of the packets that are sent
+	// DeviceMTU is set if the interface receives larger packets than its route lets it send. See cabling.MTUProber.
+	DeviceMTU int `json:"deviceMTU,omitempty"`
 	// Stack is the interface, and the bridges, bonds, VLANs and NICs below it, from the top.
 	Stack []string `json:"stack,omitempty"`
 	NICs  []nic    `json:"nics,omitempty"`
@@ -39,9 +41,15 @@ func readInterface(system System, from, to netip.Addr) netInterface {
 	if i.MTU, err = strconv.Atoi(attribute(system, netClass+name+"/mtu")); err != nil {
 		return netInterface{Error: "/" + netClass + name + "/mtu cannot be read"}
 	}
+	if limit := system.RouteMTU(from, to); limit > 0 && limit < i.MTU {
+		i.MTU, i.DeviceMTU = limit, i.MTU
+	}
 	i.descend(system, name)
 	return i
 }
+
+// receiveMTU returns the size of the largest packet that it takes.
+func (i netInterface) receiveMTU() int { return max(i.MTU, i.DeviceMTU) }
 
 func (i *netInterface) descend(system System, name string) {
 	if slices.Contains(i.Stack, name) {

@@ -48,6 +48,8 @@ func (f fixture) Route(from, _ netip.Addr) (string, netip.Prefix, error) {
 	return f.route, netip.PrefixFrom(from, 24).Masked(), nil
 }
 
+func (fixture) RouteMTU(_, _ netip.Addr) int { return 0 }
+
 func (f fixture) Locate(path string) (resolved, device string, err error) {
 	if _, err = f.Stat(strings.TrimPrefix(path, "/")); strings.HasPrefix(path, "/dev/") {
 		device = attribute(f, path[1:])

@@ -27,9 +27,8 @@ const (
 	standardMTU = 1500
 	jumboMTU    = 9000
 
-	// A guest's packet in a VXLAN tunnel also takes its Ethernet header, and the tunnel's VXLAN, UDP and IP headers.
-	tunnelOverV4 = 14 + 8 + 8 + 20
-	tunnelOverV6 = 14 + 8 + 8 + 40
+	// tunnelOverhead is what a redirected packet gains: its Ethernet header, and the headers of VXLAN and WireGuard.
+	tunnelOverhead = 134
 )
 
 // pairs yields every two members once.
@@ -258,26 +257,27 @@ func checkFullSize(r *report, it subject, e end) {
 
 // checkLinkMTU compares the ends of a replication link. The management network may be routed, so its ends need not agree.
 func checkLinkMTU(r *report, it subject, small, large end) {
-	if small.Interface.MTU > large.Interface.MTU {
+	if small.Interface.receiveMTU() > large.Interface.receiveMTU() {
 		small, large = large, small
 	}
 	guestMTU := cmp.Or(max(small.from.facts.GuestMTU, large.from.facts.GuestMTU), standardMTU)
-	needed := guestMTU + tunnelOverV4
-	if small.Interface.Subnet.Addr().Is6() {
-		needed = guestMTU + tunnelOverV6
-	}
+	needed := guestMTU + tunnelOverhead
+	inUse := min(small.Interface.MTU, large.Interface.MTU)
+	const slower = "A VM's full-size packet needs %d when it is redirected, so it is fragmented, which is slower."
 	switch i := small.Interface; {
 	case i.Error != "":
 		r.add(notChecked, it, "The MTU of %s could not be read on %s: %s.", it.name, small.from.Name, i.Error)
-	case i.MTU != large.Interface.MTU:
+	case i.receiveMTU() < large.Interface.MTU:
 		r.add(warning, it, "Link %s has an MTU of %d on %s and %d on %s, so large tunnelled packets of VMs can be lost.",
-			small.Link, i.MTU, small.from.Name, large.Interface.MTU, large.from.Name).
+			small.Link, i.receiveMTU(), small.from.Name, large.Interface.MTU, large.from.Name).
 			remedy("Set the same MTU at both ends, also in the network configuration. This does it on %s until the next boot.", small.from.Name).
 			command("ip link set %s mtu %s", i.Name, fmt.Sprint(large.Interface.MTU))
-	case i.MTU < needed:
-		r.add(advice, it, "Link %s has an MTU of %d. A VM's full-size packet needs %d in the VXLAN tunnel, so it is fragmented, which is slower.",
-			it.name, i.MTU, needed).
+	case i.receiveMTU() < needed:
+		r.add(advice, it, "Link %s has an MTU of %d. "+slower, it.name, inUse, needed).
 			remedy("Raise the MTU at both ends, and on any switch between them. This does it on %s until the next boot.", small.from.Name).
 			command("ip link set %s mtu %s", i.Name, fmt.Sprint(max(needed, jumboMTU)))
+	case inUse < needed:
+		r.add(advice, it, "Link %s uses an MTU of %d, because a probe with a jumbo frame got no reply. "+slower, it.name, inUse, needed).
+			remedy("Allow an MTU of %d on the link's switches and on all of its hosts, and let ping through.", i.receiveMTU())
 	}
 }

@@ -20,6 +20,8 @@ type System interface {
 	fs.ReadLinkFS
 	// Route returns the interface through which packets between two addresses leave, and the subnet of the local address.
 	Route(from, to netip.Addr) (device string, subnet netip.Prefix, err error)
+	// RouteMTU returns the MTU of the route between two addresses, or 0 if it has none besides that of its interface.
+	RouteMTU(from, to netip.Addr) int
 	// Locate returns a path without its symbolic links, and the "major:minor" of the device if it is a block device.
 	Locate(path string) (resolved, device string, err error)
 	// Space returns the free and the total bytes of the file system that has a path.
@@ -52,6 +54,14 @@ func (linux) Route(from, to netip.Addr) (string, netip.Prefix, error) {
 		}
 	}
 	return device.Name, netip.Prefix{}, err
+}
+
+func (linux) RouteMTU(from, to netip.Addr) int {
+	routes, err := netlink.RouteGetWithOptions(to.AsSlice(), &netlink.RouteGetOptions{SrcAddr: from.AsSlice()})
+	if err != nil || len(routes) == 0 {
+		return 0 // Route reports that
+	}
+	return routes[0].MTU
 }
 
 func (linux) Locate(path string) (resolved, device string, err error) {
