@@ -9,7 +9,8 @@ import (
 // guestSettings describe only the virtual machine, whatever their values are.
 var guestSettings = strings.Fields(`name uuid type builder memory maxmem vcpus maxvcpus cpus cpus_soft cpu_weight cap cpuid
 	extra cmdline root bios on_poweroff on_reboot on_crash on_watchdog on_soft_reset tsc_mode timer_mode localtime rtc_timeoffset
-	viridian acpi acpi_s3 acpi_s4 apic pae nx hpet hap vga stdvga videoram hdtype xen_platform_pci ms_vm_genid holdfast_agent`)
+	viridian acpi acpi_s3 acpi_s4 apic pae nx hpet hap vga stdvga videoram hdtype xen_platform_pci ms_vm_genid holdfast_agent
+	max_grant_frames`)
 
 // guestValues are the values with which some other settings are as harmless.
 var guestValues = map[string][]string{

@@ -167,7 +167,9 @@ func (m *configCommands) editPending(s storedConfigs, asked *v1.Configure) (next
 		return next, nil, err
 	}
 	next.Added = slices.Concat(blank, next.Added)
-	next.Config, err = m.cfg.Toolstack.Edit(next.Config, edit)
+	if next.Config, err = m.cfg.Toolstack.Edit(next.Config, edit); err == nil && edit.MayAddQueues() {
+		next.Config, err = m.fitGrantTable(next.Config)
+	}
 	return next, ignored, err
 }
 

@@ -77,7 +77,10 @@ func (m *importCommands) compose(vm *newVM, firmware string, zone *time.Location
 		vm.Disks = append(vm.Disks, &v1.ImportDisk{Name: name, Bytes: bytes})
 		t.Disks = append(t.Disks, guestconfig.Disk{Name: name, Target: vm.folder.File(name)})
 	}
-	vm.Config, err = m.cfg.Toolstack.Compose(t)
+	if vm.Config, err = m.cfg.Toolstack.Compose(t); err != nil {
+		return err
+	}
+	vm.Config, err = m.fitGrantTable(vm.Config)
 	return err
 }
 

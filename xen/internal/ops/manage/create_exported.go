@@ -99,8 +99,11 @@ func (m *importCommands) composeExported(asked *v1.CreateVM, preview *v1.ExportP
 		t.Disks = append(t.Disks, guestconfig.Disk{Name: disk.GetName(), Target: "/" + disk.GetName()}) // it is relocated like a clone's
 		manifest.Disks = append(manifest.Disks, archive.Disk{Name: disk.GetName(), Size: int64(disk.GetBytes())})
 	}
-	var err error
-	manifest.Config, err = m.cfg.Toolstack.Compose(t)
+	config, err := m.cfg.Toolstack.Compose(t)
+	if err != nil {
+		return manifest, err
+	}
+	manifest.Config, err = m.fitGrantTable(config)
 	return manifest, err
 }
 

@@ -35,6 +35,14 @@ func VersionConflict(a, b Host, deviceModel bool) string {
 	return ""
 }
 
+// AllowsLargeGrantTables reports whether a host is known to create a domain whose grant table is above its default size. Before
+// release 4.18, Xen refuses that.
+func AllowsLargeGrantTables(host hypervisor.Release) bool {
+	var major, minor int
+	_, _ = fmt.Sscanf(host.Xen, "%d.%d", &major, &minor) // an unknown version stays 0
+	return major > 4 || major == 4 && minor >= 18
+}
+
 // series returns the first two numbers of a version: 4.17 of 4.17.5.
 func series(version string) string {
 	parts := strings.SplitN(version, ".", 3)

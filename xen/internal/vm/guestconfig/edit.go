@@ -26,6 +26,13 @@ type Edit struct {
 	Disc        *string  // the image for the first CD drive; empty: none
 	ClockOffset *int64   // replaces the Clock
 	Boot        string   // BootDisk or BootDisc
+	GrantFrames uint64   // see Spec.NeededGrantFrames
+}
+
+// MayAddQueues reports whether it sets the vCPUs, or adds a disk or a NIC. Each of those has a queue for each vCPU.
+func (e Edit) MayAddQueues() bool {
+	addsNIC := len(e.AddNICs) > 0 || slices.ContainsFunc(e.SetNICs, func(c NICChange) bool { return c.NIC == "" })
+	return e.VCPUs != 0 || e.MaxVCPUs != 0 || len(e.AddDisks) > 0 || addsNIC
 }
 
 // NICChange connects a NIC to another network, or adds one. A nil field changes nothing.

@@ -43,12 +43,15 @@ type Spec struct {
 	HiddenFeatures  []string // processor features that it is not offered
 	givenFeatures   string   // see WithFeatures
 	NativeTSC       bool     // it reads the host's time stamp counter, which Xen then neither scales nor emulates
+	DefaultTSC      bool     // Xen emulates that counter on a host that cannot keep its rate otherwise
 	Viridian        Viridian
 	Clock           Clock
 	AgentPort       bool     // it has a serial port for QEMU's guest agent
 	EmulatedDisks   []string // the names of the disks that an HVM guest sees without PV drivers
 	// Gains are what it lacks of the hardware of a new guest.
 	Gains []Gain
+	// NeededGrantFrames is the size of the grant table that its disks and NICs need, or 0 if it has that. See AllowsLargeGrantTables.
+	NeededGrantFrames uint64
 
 	Disks    []Disk // those that the pool mirrors, in the order of the definition
 	CDDrives []Disk

@@ -32,7 +32,8 @@ func (xl) Parse(d hypervisor.Definition) (*Spec, error) {
 		BootLoader: c.Text("bootloader") != "", UEFI: c.UEFI(),
 		MemoryMiB: c.Number("memory", 0), MaxMemoryMiB: c.MaxMemoryMiB(), MemoryGrows: c.Number("maxmem", 0) > c.Number("memory", 0),
 		NativeTSC:   slices.Contains([]string{"native", "native_paravirt", "2", "3"}, c.Text("tsc_mode")),
-		Passthrough: xlPassthrough(c), PCI: len(c["pci"]) > 0,
+		DefaultTSC:  slices.Contains([]string{"", "default", "0"}, c.Text("tsc_mode")),
+		Passthrough: xlPassthrough(c), PCI: len(c["pci"]) > 0, NeededGrantFrames: c.NeededGrantFrames(),
 	}
 	s.VCPUs, s.MaxVCPUs = c.VCPUs()
 	if s.HVM {

@@ -50,6 +50,9 @@ func (xl) Edit(config string, e Edit) (string, error) {
 	if e.ClockOffset != nil {
 		text.setClock(*e.ClockOffset)
 	}
+	if e.GrantFrames != 0 {
+		text = xlText(xlcfg.SetNumber(string(text), xlcfg.GrantFrames, e.GrantFrames))
+	}
 	for _, d := range e.AddDisks {
 		if !driveName.MatchString(d.Name) {
 			return "", fmt.Errorf("%q is not the name of a disk. Use one such as xvdb", d.Name)
@@ -272,7 +275,7 @@ func matchNICs(nics, old []xlcfg.NIC) []xlcfg.NIC {
 // publicSettings cannot hold a secret. Any other one may, as vncpasswd, vfb, the kernel's command line and QEMU's arguments do.
 var publicSettings = strings.Fields(`name uuid type builder memory maxmem vcpus maxvcpus cpus cpuid vif disk kernel ramdisk bootloader
 	firmware bios boot on_poweroff on_reboot on_crash on_watchdog tsc_mode viridian vnc vnclisten vga serial xen_platform_pci acpi_s3 acpi_s4
-	hdtype ms_vm_genid holdfast_agent holdfast_pass_bpdus localtime rtc_timeoffset`)
+	hdtype ms_vm_genid holdfast_agent holdfast_pass_bpdus localtime rtc_timeoffset max_grant_frames`)
 
 const hidden = "(hidden)"
 
