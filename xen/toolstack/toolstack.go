@@ -82,11 +82,23 @@ func (x XL) Find(name string) (hypercall.Domain, bool, error) {
 
 // Info asks for the host's data.
 func (x XL) Info(ctx context.Context) (map[string]string, error) {
-	said, err := exec.CommandContext(ctx, "xl", "info").Output()
+	said, err := output(ctx, "info")
 	if err != nil {
-		return nil, fmt.Errorf("%w: xl info: %w", ErrTool, err)
+		return nil, err
 	}
-	return ParseInfo(string(said)), nil
+	return ParseInfo(said), nil
+}
+
+// Log returns the messages that the hypervisor still has.
+func (XL) Log(ctx context.Context) (string, error) { return output(ctx, "dmesg") }
+
+// output returns what a command of xl prints.
+func output(ctx context.Context, command string) (string, error) {
+	said, err := exec.CommandContext(ctx, "xl", command).Output()
+	if err != nil {
+		return "", fmt.Errorf("%w: xl %s: %w", ErrTool, command, err)
+	}
+	return string(said), nil
 }
 
 // ParseInfo reads what "xl info" prints: a name, a colon and a value in each line.

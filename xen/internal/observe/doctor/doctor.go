@@ -14,6 +14,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"connectrpc.com/connect"
@@ -69,6 +70,8 @@ type Checker struct {
 	node    node.Observed
 	ping    func(ctx context.Context, to model.NodeID, l model.Link, padding int) (time.Duration, error)
 	flights singleflight.Group
+
+	knownTSCScaling atomic.Pointer[bool]
 }
 
 // New returns a Checker, and registers it with the cluster.

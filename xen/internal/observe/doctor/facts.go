@@ -26,7 +26,8 @@ type facts struct {
 	OldNBD    bool    `json:"oldNBD,omitempty"`   // see System
 	GuestMTU  int     `json:"guestMTU,omitempty"` // see readGuestMTU; 0: not known
 
-	SlowLACP []string `json:"slowLACP,omitempty"` // see readSlowLACP
+	SlowLACP   []string `json:"slowLACP,omitempty"`   // see readSlowLACP
+	TSCScaling *bool    `json:"tscScaling,omitempty"` // see readTSCScaling
 
 	Qualification Qualification `json:"qualification,omitzero"`
 }
@@ -76,6 +77,9 @@ func (c *Checker) gather(within time.Duration) (*facts, error) {
 		probes.Go(func() { f.Paths[i] = c.probe(ctx, t) })
 	}
 	if system := c.cfg.System; system != nil {
+		if n.Members().Hosts.Has(n.Self()) {
+			probes.Go(func() { f.TSCScaling = c.tscScaling(ctx) })
+		}
 		f.Memory, f.OldNBD = readMemory(system), system.OldNBD()
 		f.Memory.Budget, f.Memory.BudgetUsed, _ = c.cfg.Budget.Usage()
 		f.Storage, err = share(ctx, &c.flights, "storage", func() (storage, error) { return readStorage(system, places), nil })
@@ -89,6 +93,14 @@ func (c *Checker) gather(within time.Duration) (*facts, error) {
 		f.SlowLACP = readSlowLACP(c.cfg.System)
 	}
 	return f, nil
+}
+
+// tscScaling remembers the first answer, because Xen's log can lose it later.
+func (c *Checker) tscScaling(ctx context.Context) *bool {
+	if c.knownTSCScaling.Load() == nil {
+		c.knownTSCScaling.CompareAndSwap(nil, readTSCScaling(c.cfg.System.XenLog(ctx)))
+	}
+	return c.knownTSCScaling.Load()
 }
 
 // targetsOf returns the paths on which both ends have an address.

@@ -50,6 +50,8 @@ func (f fixture) Route(from, _ netip.Addr) (string, netip.Prefix, error) {
 
 func (fixture) RouteMTU(_, _ netip.Addr) int { return 0 }
 
+func (fixture) XenLog(context.Context) string { return "" }
+
 func (f fixture) Locate(path string) (resolved, device string, err error) {
 	if _, err = f.Stat(strings.TrimPrefix(path, "/")); strings.HasPrefix(path, "/dev/") {
 		device = attribute(f, path[1:])

@@ -170,6 +170,7 @@ func checkClocks(s *survey, r *report) string {
 				remedy("Turn on time synchronization on the one that is wrong.").command("timedatectl set-ntp true")
 		}
 	}
+	checkTSC(s, r)
 	if len(r.findings) > 0 {
 		return ""
 	}

@@ -55,6 +55,8 @@ type vm struct {
 	memoryMiB       uint64
 	unbootable      string // why second could not boot it
 	gains           []guestconfig.Gain
+	grantFrames     uint64 // see guestconfig.Spec.NeededGrantFrames
+	defaultTSC      bool   // it can move while it runs, and leaves the mode of its time stamp counter to Xen
 }
 
 func (m *member) isHost() bool    { return m.Role == "host" }
@@ -206,7 +208,8 @@ func (c *Checker) complete(s *survey, n *node.Snapshot, replies []*member, machi
 			primary: n.MemberName(placed.Primary), second: n.MemberName(placed.Homes.Other(placed.Primary)),
 		}
 		if spec := c.cfg.Inventory.Spec(placed.VM); spec != nil {
-			v.gains = spec.Gains
+			v.gains, v.grantFrames = spec.Gains, spec.NeededGrantFrames
+			v.defaultTSC = spec.DefaultTSC && spec.Type != guestconfig.TypePV
 		}
 		if v.unbootable = c.cfg.Inventory.Unbootable(v.second, v.name); !off[v.name] {
 			s.vms = append(s.vms, v)

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -13,6 +14,8 @@ import (
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"holdfast/xen/toolstack"
 )
 
 // System is a machine: its root directory, and the little that /sys and /proc do not show. Paths in arguments are absolute.
@@ -28,6 +31,8 @@ type System interface {
 	Space(path string) (free, total int64, err error)
 	// OldNBD reports whether the kernel's module nbd is one with which a restarted daemon loses its devices.
 	OldNBD() bool
+	// XenLog returns the hypervisor's messages, or "" if they cannot be read.
+	XenLog(ctx context.Context) string
 }
 
 // Linux returns the machine on which this program runs.
@@ -94,6 +99,11 @@ func (linux) OldNBD() bool {
 	}
 	family, err := netlink.GenlFamilyGet("nbd")
 	return err == nil && family.MaxAttr < backendIdentifier
+}
+
+func (linux) XenLog(ctx context.Context) string {
+	log, _ := toolstack.XL{}.Log(ctx)
+	return log
 }
 
 // holeBytes returns how much of a sparse file has no blocks yet.
