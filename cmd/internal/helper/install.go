@@ -49,25 +49,29 @@ func (m machine) download(image string) (*v1.HelperResponse, error) {
 			return nil, refusal{err}
 		}
 	}
-	changes, err := source.fetch()
+	changes, _, err := source.fetch()
 	if err != nil {
 		return nil, refusal{err}
 	}
 	return &v1.HelperResponse{Changes: changes, Text: fmt.Sprintf("Packages to change: %d.", changes)}, nil
 }
 
-// fetch checks that an upgrade is safe, and puts its packages into apt's cache. It returns how many packages that would change.
-func (a apt) fetch() (uint32, error) {
+// efiLoaderPackage matches those whose scripts write to the EFI partition.
+var efiLoaderPackage = regexp.MustCompile(`^(grub-efi|shim)`)
+
+// fetch checks that an upgrade is safe, and puts its packages into apt's cache. It returns how many packages that would change,
+// and whether one of them writes to the EFI partition.
+func (a apt) fetch() (changes uint32, writesEFI bool, err error) {
 	p, err := a.simulate()
 	if err != nil {
-		return 0, fmt.Errorf("apt cannot plan the update: %w", err)
+		return 0, false, fmt.Errorf("apt cannot plan the update: %w", err)
 	}
 	if i := slices.IndexFunc(p.removals, vitalPackage.MatchString); i >= 0 {
-		return 0, fmt.Errorf("the update would remove the package %s", p.removals[i])
+		return 0, false, fmt.Errorf("the update would remove the package %s", p.removals[i])
 	}
 	known, err := a.knownPackages()
 	if err != nil {
-		return 0, err
+		return 0, false, err
 	}
 	changed := slices.Clone(p.removals)
 	for _, update := range p.updates {
@@ -80,21 +84,26 @@ func (a apt) fetch() (uint32, error) {
 	}
 	interrupted := len(a.glob("/var/lib/dpkg/updates/[0-9]*")) > 0
 	if len(changed) == 0 && !interrupted {
-		return 0, nil
+		return 0, false, nil
 	}
 	if slices.Contains(changed, "grub-pc") {
 		if err := a.checkLoaderDisks(); err != nil {
-			return 0, err
+			return 0, false, err
+		}
+	}
+	if writesEFI = slices.ContainsFunc(changed, efiLoaderPackage.MatchString); writesEFI {
+		if err := drives.CheckEFIRepairable(a.System); err != nil {
+			return 0, false, err
 		}
 	}
 	if err := a.makeRoom(p, known); err != nil {
-		return 0, err
+		return 0, false, err
 	}
 	// When it takes the lock, apt refuses to work until dpkg has replayed its journal.
 	if _, err := a.upgrade("--download-only", "-o", fmt.Sprint("Debug::NoLocking=", interrupted)); err != nil {
-		return 0, fmt.Errorf("the packages cannot be fetched: %w", err)
+		return 0, false, fmt.Errorf("the packages cannot be fetched: %w", err)
 	}
-	return uint32(max(len(changed), 1)), nil
+	return uint32(max(len(changed), 1)), writesEFI, nil
 }
 
 // installationLock keeps a reboot from interrupting dpkg. It may interrupt the other holders of packagesLock.
@@ -125,9 +134,17 @@ func (m machine) install(image string) (*v1.HelperResponse, error) {
 	// A package that still fails may be repaired by its update, and apt waits for a lock that dpkg does not get. So the verdict comes later.
 	_ = m.configurePending()
 	// Sources and free space may have changed since the download.
-	changes, err := source.fetch()
+	changes, writesEFI, err := source.fetch()
 	if err != nil {
 		return nil, err
+	}
+	if writesEFI {
+		if err := drives.MountEFI(m.System); err != nil {
+			return nil, err
+		}
+		if err := drives.RepairEFI(m.System); err != nil {
+			return nil, err
+		}
 	}
 	if _, err = source.upgrade(); err == nil {
 		err = m.configurePending()

@@ -41,6 +41,9 @@ func (s *System) CopiesFolder() string {
 // MountedAt returns the device that is mounted at a folder, or "".
 func (s *System) MountedAt(folder string) string { return s.sourceIn("/proc/mounts", folder) }
 
+// InFstab reports whether a folder has an entry in /etc/fstab.
+func (s *System) InFstab(folder string) bool { return s.sourceIn("/etc/fstab", folder) != "" }
+
 // sourceIn returns the source of the last entry for a mount point, in a file with the format of fstab.
 func (s *System) sourceIn(file, point string) (source string) {
 	for line := range strings.Lines(s.Read(file)) {
