@@ -38,7 +38,8 @@ func (m machine) addLink(link *v1.HelperRequest_Link) (string, error) {
 		return "", refuse("there is no replication link %q; choose a1 or a2", link.GetName())
 	}
 	address, err := netip.ParsePrefix(link.Address)
-	if err != nil || !address.Addr().Is4() || !address.Addr().IsGlobalUnicast() {
+	isUnicast := address.Addr().IsGlobalUnicast() || address.Addr().IsLinkLocalUnicast()
+	if err != nil || !address.Addr().Is4() || !isUnicast {
 		return "", refuse("%q is not an IPv4 address with a prefix length", link.Address)
 	}
 	config, err := member.ReadConfig(m.path(member.ConfigFile))

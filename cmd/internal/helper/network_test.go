@@ -150,3 +150,15 @@ func TestAddedLinkReceivesJumboFramesAndSendsNone(t *testing.T) {
 	f.done(`{"addLink": {"name": "a2", "nic": "eno4", "address": "203.0.113.5/30"}}`)
 	require.Regexp(t, `(?s)mtu 1500.*203.0.113.5/30`, show("address", "show", "eno4"))
 }
+
+// The pool chooses link-local addresses unless a host has a route to all of them.
+func TestAddLinkTakesALinkLocalAddress(t *testing.T) {
+	f := newNetworked(t)
+	const request = `{"addLink": {"name": "a1", "nic": "eno2", "address": %q}}`
+	f.refused("not an IPv4 address", request, "127.0.0.2/24")
+	for range 2 {
+		f.done(request, "169.254.208.1/24")
+	}
+	require.Equal(t, "eno1:xenbr0 eno2:a1 eno3:", f.uses())
+	require.Contains(t, f.described().Networks, "169.254.208.0/24", "the pool needs it to choose the other link's subnet")
+}

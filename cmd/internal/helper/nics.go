@@ -132,7 +132,7 @@ func (m machine) describeNetwork(description *v1.Machine) error {
 	}
 	routed, err := m.routedNetworks()
 	for _, network := range append(networks, routed...) {
-		if !network.Addr().IsLinkLocalUnicast() {
+		if network.Addr().Is4() || !network.Addr().IsLinkLocalUnicast() { // replication links have link-local IPv4 subnets
 			description.Networks = append(description.Networks, network.Masked().String())
 		}
 	}
