@@ -10,6 +10,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"holdfast/xen/internal/testbed/fullsize"
 	"holdfast/xen/internal/testbed/probe"
 	"holdfast/xen/lab/agent"
 	"holdfast/xen/lab/service"
@@ -23,6 +24,7 @@ const deviceWait = 10 * time.Second
 // holdfast.root. With holdfast.dirty it keeps rewriting so many MiB of its memory. With holdfast.probe its disk has a file system,
 // and it also runs package probe. With holdfast.cache=off it turns the write cache of its emulated disk off.
 // With holdfast.machine it also tells its clock and its VM Generation ID. With holdfast.downloads it also serves the probe's downloads.
+// With holdfast.fullsize it also serves package fullsize.
 func runGuest() error {
 	if err := loadModules(bootModules); err != nil {
 		return err
@@ -63,6 +65,13 @@ func runGuest() error {
 		if err := probe.StartDownloads(); err != nil {
 			return err
 		}
+	}
+	if option("holdfast.fullsize", "") != "" {
+		listener, err := fullsize.Listen()
+		if err != nil {
+			return err
+		}
+		go fullsize.Serve(listener)
 	}
 	server, err := service.New(service.Config{Disk: disk, Boot: readTrimmed("/proc/sys/kernel/random/boot_id")})
 	if err != nil {

@@ -2,8 +2,12 @@ package isotest
 
 import (
 	"fmt"
+	"net"
+	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"holdfast/xen/internal/testbed/fullsize"
 )
 
 const (
@@ -24,10 +28,45 @@ func switchRestarts(r *trial) {
 	r.expectNoAction()
 }
 
+// expectFullSizePackets checks that the guests of a host receive and send them. The clients' requests are too small to show that.
+func (r *trial) expectFullSizePackets(host *server) {
+	r.Helper()
+	hosted := []guest{lin}
+	if host == r.first {
+		hosted = []guest{win, db}
+	}
+	for _, g := range hosted {
+		var conn net.Conn
+		// An emulated guest can take longer to answer ARP than Linux waits.
+		eventually(r.T, g.name+" accepts a connection", func() (bool, any) {
+			var err error
+			conn, err = g.dialPort(r.Context(), fullsize.Port)
+			return err == nil, err
+		})
+		defer conn.Close()
+		began := time.Now()
+		require.NoError(r, conn.SetDeadline(began.Add(reactionLimit)))
+		require.NoError(r, fullsize.Check(conn.(*net.TCPConn)), "full-size packets of %s", g.name)
+		r.Logf("%s receives and sends full-size packets (%.0f s)", g.name, time.Since(began).Seconds())
+	}
+}
+
+// requireStandardMTU makes sure that a guest's full-size packet does not fit into one packet of the tunnel. Holdfast leaves the MTU
+// alone on links that it has not configured itself.
+func (r *trial) requireStandardMTU() {
+	for _, host := range []*server{r.first, r.second} {
+		links := host.run(r.T, "ip -oneline link")
+		for _, link := range []nic{linkA1, linkA2} {
+			require.Regexp(r, " mtu 1500 .* "+host.mac(int(link)), links)
+		}
+	}
+}
+
 // expectBypass checks that the guests stay where they are and serve, although a host is cut off from the switch.
 func (r *trial) expectBypass(cutOff, other *server) {
 	r.expectService()
 	r.expectToDo(toDo{Code: guestNetworkDown, Member: cutOff.name}, other)
+	r.expectFullSizePackets(cutOff)
 	r.repair()
 	r.expectOn(r.first, db)
 }
@@ -38,6 +77,7 @@ func uplinkFails(r *trial) {
 }
 
 func uplinkHangs(r *trial) {
+	r.requireStandardMTU()
 	r.drop("bridge", r.first.sent(), r.first.received())
 	r.expectBypass(r.first, r.second)
 }
@@ -53,21 +93,25 @@ func uplinkVanishes(r *trial) {
 	require.NotContains(r, r.site.holdfast(r.T, r.listEvents()), "fail over", "the other host has reached it all the time")
 }
 
-// loseVLAN takes the VLAN of lin from a host's port on the switch for a while.
+// loseVLAN takes the VLAN of lin from a host's port on the switch.
 func (r *trial) loseVLAN(host *server) {
 	tagged := fmt.Sprint(" vlan id ", guestVLAN)
 	r.drop("bridge", host.sent()+tagged, host.received()+tagged)
 	r.expectToDo(toDo{Code: guestNetworkDown, Text: fmt.Sprint("VLAN ", guestVLAN)}, host)
 	r.expectService()
-	r.repair()
 }
 
 func vlanMissingOnSecondary(r *trial) {
 	r.loseVLAN(r.first)
+	r.repair()
 	r.expectNoAction()
 }
 
-func vlanMissingOnPrimary(r *trial) { r.loseVLAN(r.second) }
+func vlanMissingOnPrimary(r *trial) {
+	r.loseVLAN(r.second)
+	r.expectFullSizePackets(r.second)
+	r.repair()
+}
 
 // guestPortIsDetached does what an administrator may do on purpose, so the pool only reports it.
 func guestPortIsDetached(r *trial) {

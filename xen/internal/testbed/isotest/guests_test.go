@@ -27,12 +27,14 @@ type guest struct {
 const (
 	pvDrivers = "holdfast.disk=/dev/xvda console=hvc0"
 	noDrivers = "holdfast.disk=/dev/sda console=ttyS0 nopv holdfast.cache=off"
+
+	servesFullSize = " holdfast.fullsize=1"
 )
 
 var (
-	win    = guest{"win", "ha", serverNetwork + "11", noDrivers}
-	lin    = guest{"lin", "ha", vlanNetwork + "12", pvDrivers}
-	db     = guest{"db", "ft", serverNetwork + "13", noDrivers}
+	win    = guest{"win", "ha", serverNetwork + "11", noDrivers + servesFullSize}
+	lin    = guest{"lin", "ha", vlanNetwork + "12", pvDrivers + servesFullSize}
+	db     = guest{"db", "ft", serverNetwork + "13", noDrivers + servesFullSize}
 	guests = []guest{win, lin, db}
 )
 
