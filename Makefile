@@ -60,6 +60,8 @@ RUNS       ?= 10
 HOST         = bin/host
 # The longest that make lab-ci may take.
 LAB_CI_TIME ?= 25m
+# The packages of make kernel-test.
+KERNEL_TESTS ?= ./xen/plug/... ./xen/detour ./xen/overhear ./xen/netdev ./xen/tunnel ./xen/internal/base/echo
 # A regular expression for the drivers with which it also runs a power loss on Xen 4.17, such as remus.
 DRIVERS    ?=
 # More flags of make try, such as -vms 200.
@@ -113,7 +115,7 @@ NO_RELEASED = the released commit $(RELEASED) is not in this checkout (a shallow
 HAVE_CC := $(shell command -v "$$($(GO) env CC)" >/dev/null 2>&1 && echo yes)
 
 .DEFAULT_GOAL := build
-.PHONY: cost-bench snapshot-bench help build try test-deps debian-test-deps browser-test browser-bench script-test script-lint package firmware firmware-deps qemu-package iso iso-deps iso-test api reference certify campaign campaign-daemon campaign-coverage explore seeded overlay test test-all test-rest plain race bench ft-bench large-bench idle-bench import-deps disk-deps disk-test disk-bench portable lint fmt fuzz planted lab-deps lab-avx-deps lab lab-test lab-ci lab-baseline demo stock-deps stock-demo workload-deps workload-bench clean
+.PHONY: cost-bench snapshot-bench help build try test-deps debian-test-deps browser-test browser-bench script-test script-lint package firmware firmware-deps qemu-package iso iso-deps iso-test api reference certify campaign campaign-daemon campaign-coverage explore seeded overlay test test-all test-rest plain race bench ft-bench large-bench idle-bench import-deps disk-deps disk-test disk-bench portable lint fmt fuzz planted lab-deps lab-avx-deps lab lab-test kernel-test lab-ci lab-baseline demo stock-deps stock-demo workload-deps workload-bench clean
 
 FIRST_TARGETS = try build test lint demo package iso clean
 # Prints the targets whose names match $(1), with their descriptions.
@@ -334,10 +336,15 @@ lab: build ## start two real Xen hosts in emulated machines, with a guest, and c
 lab-test: build ## test the lab with real Xen hosts, from start to end, and each of its faults from inside
 	HOLDFAST_LAB=1 $(GO) test -count=1 -timeout 90m -p 1 -tags browser -run 'Boot|DriversOnHosts|FaultsOnHosts|EndsOnHosts' -v ./xen/lab ./xen/lab/certify
 
-lab-ci: build ## a short job with real Xen hosts, if this machine can run them: power cuts under an HVM guest on Xen 4.20; also the tests with QEMU as a disk's client
+# Each machine has two processors, and the tests of timing suffer if several share them.
+kernel-test: ## run the tests of network code on the kernel of installed hosts, in QEMU; KERNEL_TESTS chooses packages
+	$(GO) build -o bin/kerneltest ./xen/lab/kerneltest
+	$(GO) test $(LIGHT) -vet=off -count=1 -timeout $(LAB_CI_TIME) -p 1 -v -exec "'$(CURDIR)/bin/kerneltest'" $(KERNEL_TESTS)
+
+lab-ci: build ## a short job with real Xen hosts, if this machine can run them: power cuts under an HVM guest on Xen 4.20; also the tests with QEMU as a disk's client, and kernel-test
 	@command -v qemu-system-x86_64 >/dev/null || { echo "make lab-ci: skipped: there is no QEMU here (make lab-deps installs it)"; exit 0; }; \
 	export HOLDFAST_LAB=if-possible HOLDFAST_LAB_BIN='$(CURDIR)/bin'; run='$(GO) test $(LIGHT) -vet=off -count=1 -timeout $(LAB_CI_TIME)'; \
-	$$run ./xen/disk/direct ./xen/devicemodel && $$run -v -run '^TestEmulatedDiskPowerLoss$$' ./xen/lab \
+	$(MAKE) --no-print-directory kernel-test && $$run ./xen/disk/direct ./xen/devicemodel && $$run -v -run '^TestEmulatedDiskPowerLoss$$' ./xen/lab \
 	$(if $(DRIVERS),&& $$run -v -run 'DriversOnHosts/$(DRIVERS)' ./xen/lab/certify)
 
 demo: ## a VM survives the loss of its host, on real Xen hosts in emulated machines; writes out/demo/index.html

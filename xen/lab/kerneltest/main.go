@@ -39,11 +39,19 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGQUIT)
 	status, err := run(ctx, os.Args[1:])
 	stop()
-	if err != nil {
+	switch {
+	case os.Getenv("HOLDFAST_LAB") == "if-possible" && lacksMeans(err):
+		say("SKIPPED: this machine cannot run the lab: %v", err)
+	case err != nil:
 		say("%v", err)
 		status = exitNotRun
 	}
 	os.Exit(status)
+}
+
+// lacksMeans reports whether an error says that the kernel cannot be had here.
+func lacksMeans(err error) bool {
+	return errors.Is(err, image.ErrSpace) || errors.Is(err, image.ErrTool) || errors.Is(err, image.ErrPackage)
 }
 
 func say(format string, args ...any) { fmt.Fprintf(os.Stderr, "kerneltest: "+format+"\n", args...) }
