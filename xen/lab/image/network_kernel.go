@@ -9,9 +9,9 @@ var networkKernel = recipe{
 	Files:    []string{"usr/bin/busybox"},
 	Links:    [][2]string{{"bin", "usr/bin"}, {"sbin", "usr/sbin"}, {"lib", "usr/lib"}, {"usr/sbin/modprobe", "../bin/busybox"}},
 	Dirs:     []string{"dev", "proc", "sys"},
-	Loaded:   []string{"9pnet_virtio", "9p", "overlay"},
+	Loaded:   []string{"9pnet_virtio", "9p", "overlay", "tun"}, // without udev, /dev/net/tun appears only with its module
 	Modules: []string{
-		"8021q", "bonding", "bridge", "dummy", "ifb", "macvlan", "openvswitch", "tun", "veth", "vxlan", "wireguard",
+		"8021q", "bonding", "bridge", "dummy", "ifb", "macvlan", "openvswitch", "veth", "vxlan", "wireguard",
 		"sch_fq", "sch_htb", "sch_ingress", "sch_netem", "sch_plug", "sch_prio", "sch_tbf",
 		"cls_basic", "cls_bpf", "cls_flower", "cls_matchall", "cls_u32",
 		"act_bpf", "act_gact", "act_mirred", "act_pedit", "act_police", "act_skbedit", "act_vlan",
