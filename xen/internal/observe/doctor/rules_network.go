@@ -27,8 +27,8 @@ const (
 	standardMTU = 1500
 	jumboMTU    = 9000
 
-	// tunnelOverhead is what a redirected packet gains: its Ethernet header, and the headers of VXLAN and WireGuard.
-	tunnelOverhead = 134
+	// tunnelOverhead is what a redirected packet gains: its Ethernet header, the headers of VXLAN and WireGuard, and the latter's padding.
+	tunnelOverhead = 144
 )
 
 // pairs yields every two members once.

@@ -154,13 +154,13 @@ func TestRulesForTheMTU(t *testing.T) {
 	testRules(t, []ruleCase{
 		{"ends differ", func(p plant) { p.nic("a2").MTU = 1500 }, "WARNING mtu a2 between a and b", "ip link set eth2 mtu 9000"},
 		{"management ends differ", func(p plant) { p.nic("mgmt").MTU = 1500 }, "", ""},
-		{"no room for the tunnel", func(p plant) { both(p, 1633) }, "ADVICE mtu a1 between a and b", "ip link set eth1 mtu 9000"},
-		{"just room for it", func(p plant) { both(p, 1634) }, "", ""},
+		{"no room for the tunnel", func(p plant) { both(p, 1643) }, "ADVICE mtu a1 between a and b", "ip link set eth1 mtu 9000"},
+		{"just room for it", func(p plant) { both(p, 1644) }, "", ""},
 		{"a probe has failed at one end", func(p plant) { p.nic("a1").MTU, p.nic("a1").DeviceMTU = 1500, 9000 }, "ADVICE mtu a1 between a and b", ""},
 		{"only one end takes jumbo frames", func(p plant) { both(p, 1500); p.nic("a1").DeviceMTU = 9000 },
 			"ADVICE mtu a1 between a and b", "ip link set eth1 mtu 9000"},
-		{"jumbo frames of guests", func(p plant) { p.b.facts.GuestMTU, p.a.facts.GuestMTU = 9000, 1500; both(p, 9134) },
-			"ADVICE mtu a2 between a and b", "ip link set eth2 mtu 9134"},
+		{"jumbo frames of guests", func(p plant) { p.b.facts.GuestMTU, p.a.facts.GuestMTU = 9000, 1500; both(p, 9144) },
+			"ADVICE mtu a2 between a and b", "ip link set eth2 mtu 9144"},
 		{"large packets vanish", func(p plant) { p.b.pathTo(p.a, "a1").Stalled = true }, "CRITICAL mtu a1 between a and b", "ip link set eth1 mtu 1500"},
 		{"the probe fails", func(p plant) { p.b.pathTo(p.a, "a1").FullSizeError = "reset" }, "NOT_CHECKED mtu a1 between a and b", ""},
 	})
