@@ -41,7 +41,14 @@ func TestBlockedTunnelIsReported(t *testing.T) {
 		require.Contains(t, item.Text, "full-size packets do not pass")
 		require.Contains(t, item.Text, "UDP 9474")
 
+		p.A.Host.Unplug(true)
+		p.W.AwaitToDo("GUEST_NETWORK_DOWN", "", "a")
+		_, redirected := p.A.Host.Redirection("db")
+		require.False(t, redirected, "nothing would arrive")
+
 		wireGuardOf(p.B).Block(false)
+		requireAnswer(t, p)
+		p.A.Host.Unplug(false)
 		p.W.Await(func(s *v1.StatusResponse) bool { return len(s.ToDo) == 0 })
 	})
 }

@@ -254,6 +254,18 @@ func TestUpgradedTunnelIsPrivate(t *testing.T) {
 	assert.Empty(t, r.forge())
 }
 
+func TestPlainTunnelDoesNotStayOnAHostWithoutWireGuard(t *testing.T) {
+	needWireGuard(t)
+	r := newRedirection(t, 1500)
+	r.open()
+	var err error
+	r.b.in(func() {
+		err = Carry("xenbr0", tunnel.Tunnel{Number: redirectedNumber, Self: r.b.peer.Address, Peer: r.a.peer.Address})
+	})
+	require.ErrorContains(t, err, tunnel.Device)
+	assert.Empty(t, spaces.Sh(t, "ip -n hf-b link show type vxlan"))
+}
+
 func TestTunnelOutlivesTheDaemon(t *testing.T) {
 	needWireGuard(t)
 	r := newRedirection(t, 1500)

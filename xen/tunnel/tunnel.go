@@ -45,6 +45,9 @@ const (
 func (t Tunnel) Open(name string, bridge netlink.Link) (end netlink.Link, made bool, err error) {
 	want, err := t.device()
 	if err != nil {
+		if old, e := netlink.LinkByName(name); e == nil { // it is a plain one, which must not stay
+			err = errors.Join(err, netlink.LinkDel(old))
+		}
 		return nil, false, err
 	}
 	want.Name, want.MTU = name, frame

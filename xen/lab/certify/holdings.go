@@ -32,7 +32,7 @@ for p in $(processes '%s'); do
 	done </proc/$p/status
 done
 while read name colon value; do if [ "$name" = free_memory ]; then free=$value; fi; done < <(xl info)
-GLOBIGNORE="/sys/class/net/ifb[01]" # the module makes these when it is loaded, at a host's first guest
+GLOBIGNORE="/sys/class/net/ifb[01]:/sys/class/net/holdfast-wg" # these come with a host's first guest, or with an upgrade
 echo $(count /sys/class/net/*) $descriptors $memory $free
 `
 

@@ -1,7 +1,6 @@
 package wireguard
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -13,33 +12,35 @@ import (
 )
 
 const (
-	// probeInterval is the time between two probes that are answered, and retryInterval that after a check has failed.
+	// probeInterval is the usual time between two checks, and retryInterval that after one of the first failures.
 	probeInterval, retryInterval = 10 * time.Second, time.Second
+	// maxFailures is how many checks in a row make a fault. They are counted, because time also passes while the daemon stands still.
+	maxFailures = 10
 	// answerTimeout is how long an exchange or a probe may take, before the machine's timeout multiplier.
 	answerTimeout = 2 * time.Second
 )
 
 var errUnanswered = errors.New("full-size packets do not pass, although a replication link works")
 
-// startChecks starts those that are due, and returns the faults so far. Only partners are probed, because nothing needs a tunnel to a
-// host at another site, and a firewall need not allow it.
+// isProbed reports whether the tunnel to it has to work. Nothing needs one to a host at another site, so a firewall need not allow that.
+func (p *peer) isProbed() bool { return p.linked && p.partner && p.release != plain }
+
+func (p *peer) hasFailed() bool { return p.isProbed() && p.failures >= maxFailures }
+
+// startChecks starts those that are due, and returns the faults so far.
 func (k *Keeper) startChecks() (faults []health.Fault) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	now := time.Now()
 	for _, id := range slices.Sorted(maps.Keys(k.peers)) {
 		p := k.peers[id]
-		probed := p.linked && p.partner && !p.plain
-		if !probed {
-			p.goodAt = now
+		if p.hasFailed() {
+			faults = append(faults, health.Fault{Name: "to " + p.name, Cause: p.failure})
 		}
-		if now.Sub(p.goodAt) > k.cfg.Health.MaxAge(health.Tunnel) {
-			faults = append(faults, health.Fault{Name: "to " + p.name, Cause: cmp.Or(p.failure, errUnanswered.Error())})
-		}
-		lacksKey := p.key.IsZero() && !p.plain
-		if (probed || p.linked && lacksKey) && !p.checking && !now.Before(p.checkAt) {
-			p.checking = true
-			go k.check(id, p, p.facts, lacksKey || p.failure != "")
+		exchange := p.exchangeDue || p.key.IsZero() && p.release != plain
+		wanted := p.isProbed() || p.linked && exchange
+		if wanted && !p.checking && !time.Now().Before(p.checkAt) {
+			p.checking, p.exchangeDue = true, false
+			go k.check(id, p, p.facts, exchange)
 		}
 	}
 	return faults
@@ -53,7 +54,7 @@ func (k *Keeper) check(id model.NodeID, p *peer, f facts, exchange bool) {
 		err = k.withTimeout(func(ctx context.Context) error { return k.exchange(ctx, id, f.way.Link) })
 	}
 	k.mu.Lock()
-	probed := err == nil && f.partner && !p.plain
+	probed := err == nil && p.isProbed()
 	k.mu.Unlock()
 	if probed && k.withTimeout(func(ctx context.Context) error { return k.cfg.Device.Probe(ctx, f.address) }) != nil {
 		err = errUnanswered
@@ -61,12 +62,16 @@ func (k *Keeper) check(id model.NodeID, p *peer, f facts, exchange bool) {
 
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	p.checking, p.failure, p.checkAt = false, "", time.Time{}
 	switch {
-	case err != nil:
-		p.failure, p.checkAt = err.Error(), began.Add(retryInterval)
-	case probed:
-		p.goodAt, p.checkAt = time.Now(), began.Add(probeInterval)
+	case err == nil:
+		p.failures = 0
+	case !errors.Is(err, errNoAnswer):
+		p.failures, p.failure = p.failures+1, err.Error()
+	}
+	p.checking, p.exchangeDue = false, p.exchangeDue || err != nil
+	p.checkAt = began.Add(retryInterval)
+	if probed && !p.exchangeDue || p.failures >= maxFailures {
+		p.checkAt = began.Add(probeInterval)
 	}
 }
 

@@ -1,6 +1,7 @@
 package wireguard
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,7 +18,11 @@ type offer struct {
 	Key hypervisor.TunnelKey `json:"key"`
 }
 
-var errNoDevice = errors.New("it runs no guests at present")
+var (
+	errNoDevice = errors.New("it runs no guests")
+	// errNoAnswer says nothing of the tunnel. A daemon that only votes gives none.
+	errNoAnswer = errors.New("the other host does not answer a request for its key")
+)
 
 // exchange tells a host this one's key, and takes over that host's.
 func (k *Keeper) exchange(ctx context.Context, id model.NodeID, l model.Link) error {
@@ -26,15 +31,13 @@ func (k *Keeper) exchange(ctx context.Context, id model.NodeID, l model.Link) er
 	var refusal cluster.MethodError
 	switch {
 	case errors.Is(err, cluster.ErrUnsupported):
-		return k.note(id, hypervisor.TunnelKey{}, true)
-	case unopened != nil:
-		return unopened
+		return k.note(id, plain, hypervisor.TunnelKey{})
 	case errors.As(err, &refusal):
-		return fmt.Errorf("the other host has no key: %w", err)
+		return cmp.Or(k.note(id, encrypting, hypervisor.TunnelKey{}), unopened, fmt.Errorf("the other host has no key: %w", err))
 	case err != nil:
-		return errors.New("the other host does not answer a request for its key") // err has port numbers, which a cause must not
+		return errNoAnswer
 	}
-	return k.note(id, theirs.Key, false)
+	return cmp.Or(k.note(id, encrypting, theirs.Key), unopened)
 }
 
 // answer is the other side of exchange.
@@ -46,7 +49,7 @@ func (k *Keeper) answer(_ context.Context, from model.NodeID, theirs *offer) (*o
 		return nil, err
 	}
 	own, unopened := k.open()
-	if err := errors.Join(unopened, k.note(from, theirs.Key, false)); err != nil {
+	if err := cmp.Or(k.note(from, encrypting, theirs.Key), unopened); err != nil {
 		return nil, err
 	}
 	return &offer{Key: own}, nil
@@ -70,13 +73,13 @@ func (k *Keeper) open() (hypervisor.TunnelKey, error) {
 }
 
 // note records the outcome of an exchange.
-func (k *Keeper) note(id model.NodeID, key hypervisor.TunnelKey, plain bool) error {
+func (k *Keeper) note(id model.NodeID, r release, key hypervisor.TunnelKey) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	p := k.peers[id]
 	if p == nil {
 		return fmt.Errorf("member %d is not known as a host of the pool", id)
 	}
-	p.key, p.plain = key, plain
+	p.release, p.key = r, key
 	return k.apply()
 }

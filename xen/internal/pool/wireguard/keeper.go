@@ -4,7 +4,7 @@
 //	a call over TLS ─────────────► their public keys ──► the same, and guestnet.Peers
 //	probes through WireGuard ────► health.Tunnel
 //
-// Nothing is stored. A daemon exchanges keys with each host when it first hears it, and again whenever a probe fails. That also
+// Nothing is stored. A daemon exchanges keys with each host whenever a link to it comes or goes, or a probe fails. That also
 // corrects an exchange that has overtaken a newer one.
 package wireguard
 
@@ -50,14 +50,24 @@ type Keeper struct {
 type peer struct {
 	facts
 
-	key   hypervisor.TunnelKey // zero: not known
-	plain bool                 // it runs the previous release, which has no key
+	release release
+	key     hypervisor.TunnelKey // zero: not known
 
-	checking bool
-	checkAt  time.Time // when the next check is due
-	goodAt   time.Time // when a probe was last answered, or none was expected
-	failure  string    // of the last check, as a clause
+	checking    bool
+	checkAt     time.Time // when the next check is due
+	exchangeDue bool      // the next check begins with an exchange
+	failures    int       // of checks in a row, while a link worked
+	failure     string    // the last of them, as a clause
 }
+
+// release is what an exchange has shown of a peer's daemon.
+type release uint8
+
+const (
+	unknown    release = iota
+	plain              // the previous release
+	encrypting         // it never gets a plain tunnel, even if one of the two hosts has no key
+)
 
 // facts are what the node knows of a peer.
 type facts struct {
@@ -83,6 +93,7 @@ func (k *Keeper) Run() {
 		return
 	}
 	sensor := k.cfg.Health.Sensor(health.Tunnel, "a change of the WireGuard device")
+	_, _ = k.open() // so that a host that has left is removed, even if no other can be reached. A check reports the error.
 	for k.refresh() == nil {
 		sensor.Report(k.startChecks()...)
 		k.cfg.Node.Tick(node.PollInterval)
@@ -129,13 +140,17 @@ func (k *Keeper) refresh() error {
 	maps.DeleteFunc(k.peers, func(id model.NodeID, p *peer) bool { return hosts[id].address != p.address })
 	for id, f := range hosts {
 		if k.peers[id] == nil {
-			k.peers[id] = &peer{goodAt: time.Now()}
+			k.peers[id] = &peer{}
 		}
-		// WireGuard sends to where a peer's last packet came from. So it may be using a link that has failed, even if way has not changed.
-		if k.peers[id].up != f.up {
+		p := k.peers[id]
+		if p.up != f.up {
+			// WireGuard sends to where a peer's last packet came from, so it may be using a link that has failed, even if way is the same.
 			k.applied = nil
+			p.exchangeDue, p.checkAt = true, time.Time{} // its daemon may have been replaced
 		}
-		k.peers[id].facts = f
+		if p.facts = f; !f.linked {
+			p.failures = 0
+		}
 	}
 	_ = k.apply() // it is tried again, and a check reports the error
 	return nil
@@ -145,14 +160,18 @@ func (k *Keeper) refresh() error {
 func (k *Keeper) apply() (err error) {
 	wanted := []hypervisor.TunnelPeer{}
 	agreed := map[model.NodeID]hypervisor.Encryption{}
+	var failed model.NodeSet
 	for _, id := range slices.Sorted(maps.Keys(k.peers)) {
 		p := k.peers[id]
-		if p.plain {
+		if p.hasFailed() {
+			failed = failed.With(id)
+		}
+		if p.release == plain {
 			agreed[id] = hypervisor.Encryption{}
 			continue
 		}
 		wanted = append(wanted, hypervisor.TunnelPeer{Address: p.address, Key: p.key, Endpoint: p.way.There})
-		if !p.key.IsZero() {
+		if p.release == encrypting {
 			agreed[id] = hypervisor.Encryption{Self: k.self, Peer: p.address, Key: k.key}
 		}
 	}
@@ -161,6 +180,6 @@ func (k *Keeper) apply() (err error) {
 			k.applied = nil
 		}
 	}
-	k.cfg.Peers.Set(agreed)
+	k.cfg.Peers.Set(agreed, failed)
 	return err
 }

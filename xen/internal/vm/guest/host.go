@@ -91,7 +91,7 @@ type Host struct {
 
 // NewHost returns one without VMs, and registers it for the node's effects and notices. Recover and Run follow.
 func NewHost(cfg Config) *Host {
-	h := &Host{cfg: cfg, vms: map[model.VMID]*VM{}, uplink: guestnet.Uplink{Node: cfg.Node, Network: cfg.Network}}
+	h := &Host{cfg: cfg, vms: map[model.VMID]*VM{}, uplink: guestnet.Uplink{Node: cfg.Node, Network: cfg.Network, Peers: cfg.Peers}}
 	h.orphanWorker = cfg.Node.NewWorker()
 	if cfg.Hypervisor != nil {
 		h.deviceModels = cfg.Health.Sensor(health.DeviceModel, "the check of the guests")

@@ -21,7 +21,7 @@ func TestForgottenGuestIsCarriedNoLonger(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, machine := nodetest.Open(t), (&memory.Network{}).NewHost()
 		h := NewHost(Config{
-			Node: n, Hypervisor: machine, Network: guestnet.Of(machine), Budget: budget.New(1 << 20),
+			Node: n, Hypervisor: machine, Network: guestnet.Of(machine), Peers: new(guestnet.Peers), Budget: budget.New(1 << 20),
 			Volumes: volume.NewStore(volume.Config{Node: n, State: t.TempDir()}), Health: health.NewMonitor(n.Self(), 1),
 		})
 		db := hypervisor.Definition{Name: "db"}

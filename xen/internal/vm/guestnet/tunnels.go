@@ -12,22 +12,29 @@ import (
 // Peers has the hosts with which this one has agreed how tunnels are encrypted. Package wireguard keeps it up to date. It is safe for
 // concurrent use, and its zero value is empty.
 type Peers struct {
-	agreed atomic.Pointer[map[model.NodeID]hypervisor.Encryption]
+	state atomic.Pointer[peerState]
 }
 
-// Set replaces all of them. The caller must not change the map afterwards.
-func (p *Peers) Set(agreed map[model.NodeID]hypervisor.Encryption) { p.agreed.Store(&agreed) }
+type peerState struct {
+	agreed map[model.NodeID]hypervisor.Encryption
+	failed model.NodeSet
+}
 
-func (p *Peers) get(host model.NodeID) (e hypervisor.Encryption, agreed bool) {
-	if all := p.agreed.Load(); all != nil {
-		e, agreed = (*all)[host]
+// Set replaces all of them. failed are those to which tunnels are known not to work. The caller must not change the map afterwards.
+func (p *Peers) Set(agreed map[model.NodeID]hypervisor.Encryption, failed model.NodeSet) {
+	p.state.Store(&peerState{agreed, failed})
+}
+
+func (p *Peers) get() peerState {
+	if state := p.state.Load(); state != nil {
+		return *state
 	}
-	return e, agreed
+	return peerState{}
 }
 
 // tunnelTo returns the tunnel to a member, or a zero one if none is possible at present.
 func (p *Port) tunnelTo(member model.NodeID) hypervisor.Tunnel {
-	encryption, agreed := p.peers.get(member)
+	encryption, agreed := p.peers.get().agreed[member]
 	if !agreed {
 		return hypervisor.Tunnel{}
 	}

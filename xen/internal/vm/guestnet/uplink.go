@@ -26,6 +26,7 @@ type Probes interface {
 type Uplink struct {
 	Node    *node.Node
 	Network Network
+	Peers   *Peers
 	Sensor  *health.Sensor // of the carrier
 	Probes  Probes         // nil: the hypervisor's networks cannot be probed
 
@@ -140,9 +141,10 @@ func (u *Uplink) avoid(hosts model.NodeSet) {
 	}
 }
 
-// tellTunnels names the members to which no replication link works. One that is not heard yet may have a tunnel of an earlier daemon.
+// tellTunnels names the members to which no replication link works, or no probe passes through WireGuard. One that is not heard yet may
+// have a tunnel of an earlier daemon.
 func (u *Uplink) tellTunnels() {
-	var noTunnel model.NodeSet
+	noTunnel := u.Peers.get().failed
 	for _, o := range u.Node.Others() {
 		works := func(l model.Link) bool { return u.Node.Linked(o.ID, l) && (!o.Heard || o.Up&(1<<l) != 0) }
 		if !works(model.LinkA1) && !works(model.LinkA2) {
