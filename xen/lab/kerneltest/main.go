@@ -130,6 +130,7 @@ func boot(ctx context.Context, dir string) error {
 		"-virtfs", "local,path=/,mount_tag=outer,security_model=none,readonly=on,multidevs=remap",
 		"-serial", "file:console", "-serial", "stdio", "-serial", "file:status")
 	qemu.Dir, qemu.Stdout, qemu.Stderr = dir, os.Stdout, os.Stderr
+	qemu.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} // so that it never outlives this program
 	if err := qemu.Run(); err != nil {
 		return fmt.Errorf("running QEMU, which \"make lab-deps\" installs: %w", err)
 	}
