@@ -132,12 +132,14 @@ func (p Place) removedAt(at int64) bool {
 	return slices.ContainsFunc(p.removedParts(), func(part layout.Part) bool { return part.At <= at && at < part.At+part.Room })
 }
 
-// sumsOn returns the checksums in a file. Those of removed disks are unknown.
-func (p Place) sumsOn(file device.Device) *sums.Sums {
+// sumsOn returns the checksums in a file and its map, which may be nil. Those of removed disks are unknown.
+func (p Place) sumsOn(file device.Device, blank *sums.BlankMap) *sums.Sums {
 	if removed := p.removedParts(); removed != nil {
 		file = maskedSums{file, removed}
 	}
-	return p.tableOn(file)
+	table := p.tableOn(file)
+	table.UseBlankMap(blank)
+	return table
 }
 
 // maskedSums is a file of checksums in which those of some parts read as zeros.
@@ -155,6 +157,9 @@ func (m maskedSums) ReadAt(b []byte, at int64) (int, error) {
 	}
 	return n, err
 }
+
+// NextData is device.NextData.
+func (m maskedSums) NextData(at int64) int64 { return device.NextData(m.Device, at) }
 
 // nullDevice takes the place of a removed disk of so many bytes.
 type nullDevice int64

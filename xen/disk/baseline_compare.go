@@ -106,15 +106,15 @@ func (b *Baseline) compare(ctx context.Context, p Place, head *marks.Head, state
 
 // checksumsCover reports whether a range of the disk with an index has a block that is listed as bad, or valid checksums for all but zeros.
 func (p Place) checksumsCover(d device.Device, index int, r byteRange, head *marks.Head, state *marks.State, damaged *holes) (bool, error) {
-	file, err := p.devices().OpenReadOnly(filepath.Join(p.Folder, sumsFile), sums.Bytes(head.Size))
+	table, err := p.openSums(head, state)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
 	if err != nil {
 		return false, err
 	}
-	defer file.Close() // it is only read
-	table, unreliable, known := sums.New(file), unreliableExtents(state), make([]sums.Sum, 1)
+	defer table.Close() // it is only read
+	unreliable, known := unreliableExtents(state), make([]sums.Sum, 1)
 	covered := true
 	for offset := r.from; offset < r.to; offset += sums.Block {
 		at, size := layout.Place(p.Parts, index, offset)
@@ -148,13 +148,18 @@ func (b *Baseline) compareSums(ctx context.Context, p Place, data device.Device,
 	if err != nil {
 		return false, err
 	}
-	table := p.sumsOn(file)
+	blank, err := p.openBlankMap(p.devices().OpenReadOnly, state.Opening)
+	if err != nil {
+		return false, errors.Join(err, file.Close())
+	}
+	table := p.sumsOn(file, blank)
 	defer func() { err = errors.Join(err, table.Close()) }()
 	defer b.checked.Store(0)
 
 	unreliable := unreliableExtents(state)
 	extent := int64(head.ExtentSectors) * Sector
 	buffer, known := make([]byte, extent), make([]sums.Sum, extent/sums.Block)
+	var holeEnd int64
 	for x := range head.Extents {
 		if ctx.Err() != nil {
 			return false, ctx.Err()
@@ -163,6 +168,12 @@ func (b *Baseline) compareSums(ctx context.Context, p Place, data device.Device,
 		content, first := buffer[:min(extent, head.Size-at)], at/sums.Block
 		want := known[:(len(content)+sums.Block-1)/sums.Block]
 		b.checked.Store(at + int64(len(content)))
+		if at >= holeEnd {
+			holeEnd = at + SparseBytes(data, table, at, head.Size-at)
+		}
+		if at+int64(len(content)) <= holeEnd {
+			continue
+		}
 		if err := table.Read(first, want); err != nil {
 			return false, err
 		}

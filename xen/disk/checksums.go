@@ -35,6 +35,7 @@ func belongsTo(digest, sum sums.Sum) bool {
 // checksums has the checksums and the digests of a copy.
 type checksums struct {
 	*sums.Sums
+	blank   *sums.BlankMap // that of Sums, or nil
 	digests *sums.Sums
 	recent  recentSums
 }
@@ -51,7 +52,19 @@ func (p Place) dropDigests(state *marks.State) error {
 	return errors.Join(files.Remove(filepath.Join(p.Folder, scrubFile)), files.Remove(path), files.SyncFolder(p.Folder))
 }
 
-func (p Place) openChecksums(size int64) (*checksums, error) {
+// openChecksums is for a copy that stays closed, and whose last opening is given.
+func (p Place) openChecksums(size int64, opening uint64) (*checksums, error) {
+	return p.openChecksumsWith(size, func(device.Device) (*sums.BlankMap, error) { return p.openBlankMap(p.devices().Open, opening) })
+}
+
+// takeChecksums is for a copy that is being opened.
+func (p Place) takeChecksums(head *marks.Head, lastOpening uint64) (*checksums, error) {
+	return p.openChecksumsWith(head.Size, func(table device.Device) (*sums.BlankMap, error) {
+		return p.takeBlankMap(table, head, lastOpening), nil
+	})
+}
+
+func (p Place) openChecksumsWith(size int64, blankMapOf func(table device.Device) (*sums.BlankMap, error)) (*checksums, error) {
 	file, err := p.beside(sumsFile, sums.Bytes(size))
 	if err != nil {
 		return nil, err
@@ -63,7 +76,11 @@ func (p Place) openChecksums(size int64) (*checksums, error) {
 	if err != nil {
 		return nil, errors.Join(err, file.Close())
 	}
-	return &checksums{Sums: p.sumsOn(file), digests: p.tableOn(digests)}, nil
+	blank, err := blankMapOf(file)
+	if err != nil {
+		return nil, errors.Join(err, file.Close(), digests.Close())
+	}
+	return &checksums{Sums: p.sumsOn(file, blank), blank: blank, digests: p.tableOn(digests)}, nil
 }
 
 // tableOn returns the checksums or digests in a file. They have to be closed.

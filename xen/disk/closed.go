@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc64"
-	"path/filepath"
 	"slices"
 
 	"holdfast/engine/model"
@@ -77,16 +76,16 @@ func openClosed(p Place, current bool) (*Closed, error) {
 			d.Path = p.path(d) // the other opener does not follow a renamed device
 		}
 	}
-	p.Devices = readOnlyOpener{device.ReadOnly, p.devices()}
-	table, err := p.Devices.Open(filepath.Join(p.Folder, sumsFile), sums.Bytes(head.Size))
+	table, err := p.openSums(&head, &state)
 	if err != nil {
 		return nil, err
 	}
+	p.Devices = readOnlyOpener{device.ReadOnly, p.devices()}
 	disks, err := p.openDisks()
 	if err != nil {
 		return nil, errors.Join(err, table.Close())
 	}
-	c.data, c.sums = join(p.Parts, disks), p.sumsOn(table)
+	c.data, c.sums = join(p.Parts, disks), table
 	return c, nil
 }
 
@@ -164,6 +163,9 @@ func (c *Closed) Marked() model.Bitmap { return c.marked }
 
 // Sparse is like Copy.Sparse.
 func (c *Closed) Sparse(at, n int64) bool { return isSparse(c.data, c.sums, at, n) }
+
+// SparseBytes is like Copy.SparseBytes.
+func (c *Closed) SparseBytes(at, n int64) int64 { return SparseBytes(c.data, c.sums, at, n) }
 
 // Unchanged reports whether nobody has written to the disks since they were opened.
 func (c *Closed) Unchanged() bool {

@@ -62,6 +62,9 @@ func (c *Copy) Unvouched(at int64, size int, replacement []byte, mayBeNewer func
 	if err != nil || len(valid) == 0 && !mayBeNewer(begin) && !mayBeNewer(end-1) {
 		return nil, nil, err
 	}
+	if len(replacement) == 0 && len(bad) == 0 && c.Sparse(begin, end-begin) { // zeros replace zeros
+		return nil, nil, nil
+	}
 	stored, digests, err := c.sums.readBoth(s)
 	if err != nil {
 		return nil, nil, err

@@ -31,7 +31,7 @@ func (c *Closed) Digests(first int64, into []sums.Sum) error {
 		return err
 	}
 	defer file.Close() // it is only read
-	err = sums.New(file).Read(first, into)
+	err = sums.ReadFrom(file, first, into)
 	for i := range into {
 		if one, bad := c.bad[first+int64(i)]; bad && one.Written == 0 { // only the list keeps a bad block's digest when the copy is opened
 			into[i] = one.Digest

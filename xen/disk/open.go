@@ -152,7 +152,7 @@ func (c *Copy) open(p Place) (err error) {
 	if err := p.dropDigests(new(c.marks.State())); err != nil {
 		return err
 	}
-	if c.sums, err = p.openChecksums(c.head.Size); err != nil {
+	if c.sums, err = p.takeChecksums(&c.head, c.marks.State().Opening); err != nil {
 		return err
 	}
 	return c.begin(p)
@@ -200,6 +200,9 @@ func (c *Copy) begin(p Place) error {
 		return err
 	}
 	opening := c.marks.NewOpening()
+	if err := c.sums.blank.Renew(state.Opening, opening); err != nil {
+		return err
+	}
 	void := outdated || p.Beside
 	c.blind, c.noHints = unreliableExtents(&state), void || state.Opening == 0
 	if void {
@@ -353,7 +356,7 @@ func Erase(p Place, gen model.Gen) error {
 }
 
 // besideDisks are the files that go when the disks are left, in this order. As long as the last one is there, an interrupted Release can be done again.
-var besideDisks = []string{baselineFile, grownFile, scrubFile, digestsFile, sumsFile, journalFile, holesFile, marksFile}
+var besideDisks = []string{baselineFile, grownFile, scrubFile, digestsFile, blankFile, sumsFile, journalFile, holesFile, marksFile}
 
 // Release leaves the guest's disks to whoever wants them, and removes the rest, if the copy was made up to the generation gen. The folder of disks that
 // Holdfast made gets another name, so that no later copy takes its place.

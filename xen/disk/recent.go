@@ -30,6 +30,8 @@ import (
 const (
 	// recentFormat changes with the layout of the file, so that other releases ignore it.
 	recentFormat = "holdfast recent checksums 2"
+	// recentFormatWithMap is the same layout for a copy with a sums.BlankMap, whose bits an earlier release would not clear.
+	recentFormatWithMap = "holdfast recent checksums 3"
 	// The ring has an entry for each sector of a small disk, within these bounds.
 	leastRecent, mostRecent = 1 << 10, 1 << 17
 )
@@ -63,8 +65,8 @@ type recentSums struct {
 }
 
 // recentKey ties the file to one opening of a copy in one boot. After any other opening, the copy may have writes that the ring lacks.
-func (p Place) recentKey(head *marks.Head, opening uint64) uint64 {
-	return xxhash.Sum64String(fmt.Sprintln(recentFormat, p.Boot, head.Size, opening)) | 1
+func (p Place) recentKey(format string, head *marks.Head, opening uint64) uint64 {
+	return xxhash.Sum64String(fmt.Sprintln(format, p.Boot, head.Size, opening)) | 1
 }
 
 // mapFile maps the file. It allocates all of it first, because a store to a full file system would end the process.
@@ -104,7 +106,11 @@ func (c *Copy) beginRecent(p Place, opening uint64) {
 	removeRecent(r.path)
 	if r.mapFile(r.path, os.O_CREATE|os.O_EXCL, &c.head) == nil {
 		copy(r.blind, c.blind)
-		r.header.key.Store(p.recentKey(&c.head, opening))
+		format := recentFormat
+		if c.sums.blank != nil {
+			format = recentFormatWithMap
+		}
+		r.header.key.Store(p.recentKey(format, &c.head, opening))
 	}
 }
 
@@ -140,16 +146,18 @@ func (p Place) ReplayChecksums() {
 	defer r.close()
 	voided := unreliableExtents(&state)
 	lostRecords := p.promised(head.Made).Count > state.Promises // another one could hide that from the next opening
-	if r.header.key.Load() != p.recentKey(&head, state.Opening) || voided.Len() == 0 || lostRecords {
+	key := r.header.key.Load()
+	fits := key == p.recentKey(recentFormat, &head, state.Opening) || key == p.recentKey(recentFormatWithMap, &head, state.Opening)
+	if !fits || voided.Len() == 0 || lostRecords {
 		return
 	}
-	if r.storeEntries(p.sizedAs(&head), &head, voided) == nil {
+	if r.storeEntries(p.sizedAs(&head), &head, state.Opening, voided) == nil {
 		_ = log.Rest(r.blind) // or the checksums stay void
 	}
 }
 
 // storeEntries makes the data of a closed copy durable, and then the checksums in its ring. The scrub is to fill the gaps in voided.
-func (r *recentSums) storeEntries(p Place, head *marks.Head, voided model.Bitmap) (err error) {
+func (r *recentSums) storeEntries(p Place, head *marks.Head, opening uint64, voided model.Bitmap) (err error) {
 	disks, err := p.openDisks()
 	if err != nil {
 		return err
@@ -162,7 +170,7 @@ func (r *recentSums) storeEntries(p Place, head *marks.Head, voided model.Bitmap
 			return err
 		}
 	}
-	if c.sums, err = p.openChecksums(head.Size); err != nil {
+	if c.sums, err = p.openChecksums(head.Size, opening); err != nil {
 		return err
 	}
 	added, size := r.header.added.Load(), uint64(len(r.ring))

@@ -151,7 +151,11 @@ func (c *comparison) compareChecksums(p Place, index int, d device.Device, backu
 	if err != nil {
 		return err
 	}
-	table := p.sumsOn(file)
+	blank, err := p.openBlankMap(device.ReadOnly.Open, state.Opening)
+	if err != nil {
+		return errors.Join(err, file.Close())
+	}
+	table := p.sumsOn(file, blank)
 	defer table.Close()
 
 	unreliable, restoring := unreliableExtents(&state), Restoring(p)

@@ -42,6 +42,8 @@ func (h hole) matches(data []byte) bool {
 		return false
 	case h.Digest != 0:
 		return digestOf(h.Sum, data) == h.Digest
+	case h.Sum == blankSum: // a hole gets no digests
+		return device.IsBlank(data)
 	}
 	return !SelfChecking(data) // it went bad before it had a digest
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io/fs"
 	"path/filepath"
+	"slices"
 
 	"holdfast/xen/disk/device"
 	"holdfast/xen/disk/layout"
@@ -80,6 +81,11 @@ func (c *Copy) adoptSums(path string, part layout.Part) error {
 		}
 		if err := c.unblind(x, func() error { return c.sums.Write(s.first, known) }); err != nil {
 			return err
+		}
+		if slices.Max(known) == 0 { // most likely a hole, for which the scrub would have to visit a closed copy
+			if err := c.SurveyExtent(x); err != nil {
+				return err
+			}
 		}
 	}
 	return c.SecureChecksums()

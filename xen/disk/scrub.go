@@ -124,16 +124,19 @@ func (c *Copy) Unchecksummed() model.Bitmap {
 // SurveyExtent takes an extent out of Unchecksummed if it has all its checksums and digests, or no data. It does not read the extent.
 func (c *Copy) SurveyExtent(x uint32) error {
 	sector, n := c.extent(x)
-	s, _, _ := c.span(int64(sector)*Sector, n)
+	if c.wasInHole(x) && mayBeBlank(c.sums.Sums, int64(sector)*Sector, int64(n)) { // whatever the guest has written since has checksums
+		c.scrub.noteChecksummed(x)
+		return nil
+	}
 	complete := !c.isBlind(x)
-	known, digests, err := c.sums.readBoth(s)
+	known, digests, err := c.sums.readBoth(c.blocksOf(x))
 	if err != nil {
 		return err
 	}
 	for i, sum := range known {
 		complete = complete && (sum == blankSum || belongsTo(digests[i], sum))
 	}
-	if complete || c.unallocated(x) {
+	if complete || c.Unallocated(x) {
 		c.scrub.noteChecksummed(x)
 	}
 	return nil

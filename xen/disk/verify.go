@@ -77,8 +77,14 @@ type Verification struct {
 	Unconfirmed bool
 }
 
-// VerifyExtent reads an extent from the medium, for a comparison with the other copy.
+// VerifyExtent reads an extent from the medium, for a comparison with the other copy. A hole has nothing there to read.
 func (c *Copy) VerifyExtent(x uint32) (Verification, error) {
+	if hole, summed := c.plainHole(x); hole {
+		if summed {
+			c.scrub.noteVerified(x)
+		}
+		return Verification{Sum: c.sumOfZeros(x), Sure: summed, Unconfirmed: !summed}, nil
+	}
 	r, err := c.readUncached(x)
 	v := Verification{Sum: crc64.Checksum(r.data, sumTable), Sure: !slices.Contains(r.known, 0), Unconfirmed: r.missing(c.maybeUnallocated) != nil}
 	if err == nil && !v.Unconfirmed {
@@ -89,6 +95,15 @@ func (c *Copy) VerifyExtent(x uint32) (Verification, error) {
 
 // ConfirmExtent stores the checksums that an extent lacks, if it still has the Verification.Sum on which both copies have agreed.
 func (c *Copy) ConfirmExtent(x uint32, sum uint64) error {
+	if sum == c.sumOfZeros(x) {
+		done, err := c.sumHole(x)
+		if done {
+			c.scrub.noteVerified(x)
+		}
+		if done || err != nil {
+			return err
+		}
+	}
 	r, err := c.readUncached(x)
 	if err != nil || crc64.Checksum(r.data, sumTable) != sum {
 		return err
@@ -102,7 +117,7 @@ func (c *Copy) ConfirmExtent(x uint32, sum uint64) error {
 
 // ScrubExtent verifies an extent without another copy, and records its bad blocks. store says that it gets the checksums that it lacks.
 func (c *Copy) ScrubExtent(x uint32, store bool) error {
-	if c.unallocated(x) {
+	if c.Unallocated(x) {
 		c.scrub.noteVerified(x)
 		return nil
 	}
@@ -125,8 +140,8 @@ func (c *Copy) ScrubExtent(x uint32, store bool) error {
 	return nil
 }
 
-// unallocated reports whether an extent is a hole in a file, and so has nothing that could go bad.
-func (c *Copy) unallocated(x uint32) bool {
+// Unallocated reports whether an extent is a hole in a file, and so has nothing that could go bad.
+func (c *Copy) Unallocated(x uint32) bool {
 	sector, n := c.extent(x)
 	hole, _ := c.inHole(x)
 	return hole && mayBeBlank(c.sums.Sums, int64(sector)*Sector, int64(n))

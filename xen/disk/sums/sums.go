@@ -2,6 +2,7 @@
 package sums
 
 import (
+	"cmp"
 	"container/list"
 	"encoding/binary"
 	"errors"
@@ -57,6 +58,8 @@ type page struct {
 type Sums struct {
 	d     device.Device
 	cache *Cache
+	holes fileHoles
+	blank *BlankMap // may be nil
 
 	// These are guarded by Cache.mu.
 	pages   map[int64]*page
@@ -68,24 +71,31 @@ type Sums struct {
 	failed  bool         // some may never be durable; guarded by syncing
 }
 
-// each calls do for the parts of pages in which n sums from first on are, with the page locked. replaces: do overwrites all that it gets.
-func (s *Sums) each(first int64, n int, replaces bool, do func(part []Sum, at int, p *page)) error {
-	for at := 0; at < n; {
-		begin := int((first + int64(at)) % pageSums)
-		end := min(pageSums, begin+n-at)
-		p, err := s.acquire((first + int64(at)) / pageSums)
-		if err != nil {
+// UseBlankMap gives the table its map, which may be nil, and which it closes. It must precede any other use.
+func (s *Sums) UseBlankMap(m *BlankMap) { s.blank = m }
+
+// each calls do for the parts of some sums, from the block first on, that lie in one page. That is locked, and need not be loaded.
+func (s *Sums) each(first int64, sums []Sum, do func(p *page, begin int, part []Sum) error) error {
+	for len(sums) > 0 {
+		begin := int(first % pageSums)
+		part := sums[:min(pageSums-begin, len(sums))]
+		if err := s.withPage(first/pageSums, func(p *page) error { return do(p, begin, part) }); err != nil {
 			return err
 		}
-		if err = s.load(p, replaces && end-begin == pageSums); err == nil {
-			do(p.sums[begin:end], at, p)
-		}
-		if s.release(p, false); err != nil {
-			return err
-		}
-		at += end - begin
+		first, sums = first+int64(len(part)), sums[len(part):]
 	}
 	return nil
+}
+
+// withPage calls do with a page locked.
+func (s *Sums) withPage(number int64, do func(*page) error) error {
+	_ = s.holes.flushOnce(s.d) // Sync reports it
+	p, err := s.acquire(number)
+	if err != nil {
+		return err
+	}
+	defer s.release(p, false)
+	return do(p)
 }
 
 // acquire returns a page, locked. It may not have been read yet.
@@ -123,8 +133,8 @@ func (s *Sums) release(p *page, drop bool) (dropped bool) {
 	return dropped
 }
 
-// load gives a locked page its sums, unless it has them. blank: the caller replaces all of them, so they need not be read.
-func (s *Sums) load(p *page, blank bool) error {
+// load gives a locked page its sums, unless it has them. replaced: the caller replaces all of them, so they need not be read.
+func (s *Sums) load(p *page, replaced bool) error {
 	if p.sums != nil {
 		return nil
 	}
@@ -132,16 +142,37 @@ func (s *Sums) load(p *page, blank bool) error {
 		return err
 	}
 	sums := new([pageSums]Sum)
-	if !blank {
-		b := make([]byte, s.room(p.number))
-		if _, err := s.d.ReadAt(b, p.number*pageSize); err != nil {
-			return fmt.Errorf("read the block checksums: %w", err)
-		}
-		for i := range len(b) / bytes {
-			sums[i] = Sum(binary.LittleEndian.Uint32(b[bytes*i:]))
+	if !replaced {
+		if err := s.read(p.number, sums); err != nil {
+			return err
 		}
 	}
 	p.sums = sums
+	return nil
+}
+
+// read fills a page of zeros from the device and the BlankMap.
+func (s *Sums) read(number int64, sums *[pageSums]Sum) error {
+	if !s.holes.has(number) {
+		if err := ReadFrom(s.d, number*pageSums, sums[:s.room(number)/bytes]); err != nil {
+			return err
+		}
+		if *sums == [pageSums]Sum{} {
+			s.holes.find(s.d, number)
+		}
+	}
+	return s.blank.expand(number, sums[:])
+}
+
+// ReadFrom is Read for a table that is not open and has no BlankMap.
+func ReadFrom(d device.Device, first int64, sums []Sum) error {
+	b := make([]byte, len(sums)*bytes)
+	if _, err := d.ReadAt(b, first*bytes); err != nil {
+		return fmt.Errorf("read the block checksums: %w", err)
+	}
+	for i := range sums {
+		sums[i] = Sum(binary.LittleEndian.Uint32(b[bytes*i:]))
+	}
 	return nil
 }
 
@@ -169,9 +200,15 @@ func (s *Sums) write(p *page) error {
 	for _, sum := range p.sums {
 		b = binary.LittleEndian.AppendUint32(b, uint32(sum))
 	}
+	superseded, err := s.blank.beforeWrite(p.number, p.sums[:], s.holes.has(p.number))
+	if err != nil {
+		return err
+	}
+	s.holes.noteWrite(p.number)
 	if _, err := s.d.WriteAt(b[:s.room(p.number)], p.number*pageSize); err != nil {
 		return fmt.Errorf("write the block checksums: %w", err)
 	}
+	s.blank.supersede(p.number, superseded)
 	p.dirty = false
 	return nil
 }
@@ -190,14 +227,30 @@ func (s *Sums) Cached(first, last int64) bool {
 
 // Read returns the sums of the blocks from first on, as many as there is room for.
 func (s *Sums) Read(first int64, sums []Sum) error {
-	return s.each(first, len(sums), false, func(part []Sum, at int, _ *page) { copy(sums[at:], part) })
+	return s.each(first, sums, func(p *page, begin int, part []Sum) error {
+		if s.inHole(p) {
+			return s.readHole(p, begin, part)
+		}
+		if err := s.load(p, false); err != nil {
+			return err
+		}
+		copy(part, p.sums[begin:])
+		return nil
+	})
 }
 
 // Write replaces the sums of the blocks from first on.
 func (s *Sums) Write(first int64, sums []Sum) error {
-	return s.each(first, len(sums), true, func(part []Sum, at int, p *page) {
-		copy(part, sums[at:])
+	return s.each(first, sums, func(p *page, begin int, part []Sum) error {
+		if done, err := s.writeHole(p, begin, part); done || err != nil {
+			return err
+		}
+		if err := s.load(p, len(part) == pageSums); err != nil {
+			return err
+		}
+		copy(p.sums[begin:], part)
 		p.dirty = true
+		return nil
 	})
 }
 
@@ -214,12 +267,14 @@ func (s *Sums) Sync() error {
 	if s.failed {
 		return errFailed
 	}
-	if err := s.WriteOut(); err != nil {
+	if err := cmp.Or(s.holes.flushOnce(s.d), s.WriteOut()); err != nil {
 		return err
 	}
-	err := s.d.Sync()
-	s.failed = err != nil
-	return err
+	return s.blank.syncAfter(func() error {
+		err := s.d.Sync()
+		s.failed = err != nil
+		return err
+	})
 }
 
 // WriteOut writes the pages that were changed before, without a sync. One that has left memory meanwhile was written first.
@@ -229,16 +284,11 @@ func (s *Sums) WriteOut() error {
 		return err
 	}
 	for _, number := range numbers {
-		p, err := s.acquire(number)
-		if err != nil {
-			return err
-		}
-		err = s.write(p)
-		if s.release(p, false); err != nil {
+		if err := s.withPage(number, s.write); err != nil {
 			return err
 		}
 	}
-	return nil
+	return s.blank.writeOut()
 }
 
 // changedPages returns the numbers of the pages that the device lacks, in its order.
@@ -267,5 +317,5 @@ func (s *Sums) Close() error {
 		}
 	}
 	s.cache.mu.Unlock()
-	return s.d.Close()
+	return errors.Join(s.d.Close(), s.blank.Close())
 }

@@ -21,7 +21,7 @@ func (s *Snapshot) readDigests(index int, first int64, into []sums.Sum) error {
 		return err
 	}
 	defer file.Close() // it is only read
-	return sums.New(file).Read(first, into)
+	return sums.ReadFrom(file, first, into)
 }
 
 func (s *Snapshot) lacksDigests(span Span) bool {

@@ -3,7 +3,6 @@ package volume
 import (
 	"cmp"
 	"errors"
-	"slices"
 	"time"
 
 	"holdfast/engine/model"
@@ -205,10 +204,13 @@ func (s *scrubber) scrub(extents []uint32, store bool) error {
 		atOnce = extentsPerVisit
 	}
 	var failure error
-	for batch := range slices.Chunk(extents, atOnce) {
+	for len(extents) > 0 {
 		if err := s.use(func(c *disk.Copy) error {
-			for _, x := range batch {
-				failure = cmp.Or(c.ScrubExtent(x, store), failure)
+			for read := 0; read < atOnce && len(extents) > 0; extents = extents[1:] {
+				if s.baseline == nil || !c.Unallocated(extents[0]) { // a hole takes far less than another visit
+					read++
+				}
+				failure = cmp.Or(c.ScrubExtent(extents[0], store), failure)
 			}
 			return nil
 		}); err != nil {

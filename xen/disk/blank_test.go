@@ -1,0 +1,244 @@
+package disk
+
+import (
+	"bytes"
+	"errors"
+	"hash/crc64"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"holdfast/xen/disk/device"
+	"holdfast/xen/disk/layout"
+	"holdfast/xen/disk/marks"
+	"holdfast/xen/disk/sums"
+)
+
+const (
+	thinExtent  = 1 << 20
+	thinExtents = 1024
+	thinSize    = thinExtents * thinExtent
+)
+
+// thinCopy is a copy that a resync has filled with zeros. It counts the bytes that are read and written, apart from its log.
+type thinCopy struct {
+	*Copy
+	device.Opener
+	t     *testing.T
+	place Place
+	image string
+	bytes atomic.Int64
+}
+
+type countedFile struct {
+	device.Device
+	bytes *atomic.Int64
+}
+
+func (f countedFile) ReadAt(b []byte, at int64) (int, error) {
+	f.bytes.Add(int64(len(b)))
+	return f.Device.ReadAt(b, at)
+}
+
+func (f countedFile) WriteAt(b []byte, at int64) (int, error) {
+	f.bytes.Add(int64(len(b)))
+	return f.Device.WriteAt(b, at)
+}
+
+func (f countedFile) NextData(at int64) int64 { return device.NextData(f.Device, at) }
+
+func (f countedFile) Evict(at, size int64) { device.Evict(f.Device, at, size) }
+
+func (c *thinCopy) Open(path string, size int64) (device.Device, error) {
+	d, err := c.Opener.Open(path, size)
+	if err != nil || filepath.Base(path) == marksFile {
+		return d, err
+	}
+	return countedFile{d, &c.bytes}, nil
+}
+
+func (c *thinCopy) Create(path string, size int64) (device.Device, error) {
+	d, err := c.Opener.Create(path, size)
+	if err != nil || filepath.Base(path) == marksFile {
+		return d, err
+	}
+	return countedFile{d, &c.bytes}, nil
+}
+
+func thinHead() marks.Head {
+	return marks.Head{Name: "db", VM: 1, Size: thinSize, Extents: thinExtents, ExtentSectors: thinExtent / Sector}
+}
+
+func newThinCopy(t *testing.T) *thinCopy {
+	folder := t.TempDir()
+	c := &thinCopy{t: t, Opener: device.System, image: filepath.Join(folder, "image")}
+	require.NoError(t, errors.Join(os.WriteFile(c.image, nil, 0o600), os.Truncate(c.image, thinSize)))
+	c.place = Place{
+		Folder: filepath.Join(folder, "db"), Promises: filepath.Join(folder, "promises"), Recent: filepath.Join(folder, "ring"), Devices: c,
+		Disks: []Disk{{Path: c.image, Size: thinSize}}, Parts: []layout.Part{{Size: thinSize, Room: thinSize}},
+	}
+	c.reopen()
+	t.Cleanup(func() { _ = c.Abandon() })
+	for x := range uint32(thinExtents) {
+		require.NoError(t, c.ZeroExtent(x, false))
+	}
+	c.Forget(c.Marked())
+	c.marks.Settle()
+	return c
+}
+
+func (c *thinCopy) reopen() {
+	var err error
+	c.Copy, err = Open(c.place, thinHead())
+	require.NoError(c.t, err)
+}
+
+// plant writes past the copy to the beginning of an extent.
+func (c *thinCopy) plant(x int64) {
+	f, err := os.OpenFile(c.image, os.O_WRONLY, 0)
+	require.NoError(c.t, err)
+	_, err = f.WriteAt([]byte("stray"), x*thinExtent)
+	require.NoError(c.t, errors.Join(err, f.Close()))
+}
+
+func (c *thinCopy) readExtent(x uint64) error {
+	return c.Read(x*thinExtent/Sector, make([]byte, thinExtent))
+}
+
+func (c *thinCopy) writeBlock(x uint32) {
+	c.marks.Intend(x, x, nil)
+	require.NoError(c.t, c.Write(uint64(x)*thinExtent/Sector, bytes.Repeat([]byte{7}, sums.Block), true))
+	c.marks.Settle()
+}
+
+func TestHolesAreCopiedAndScrubbedWithoutIO(t *testing.T) {
+	c, zeros := newThinCopy(t), crc64.Checksum(make([]byte, thinExtent), sumTable)
+	require.NoError(t, c.clearSums(0, thinSize/sums.Block/2)) // as on the source of the resync
+	for x := range uint32(thinExtents) {
+		unsummed := x < thinExtents/2
+		found, err := c.VerifyExtent(x)
+		require.NoError(t, err)
+		require.Equal(t, Verification{Sum: zeros, Sure: !unsummed, Unconfirmed: unsummed}, found)
+		if unsummed {
+			require.NoError(t, c.ConfirmExtent(x, zeros))
+		}
+	}
+	require.False(t, c.Verified().IsZero())
+	require.NoError(t, c.ZeroExtent(5, false))
+	c.marks.Settle()
+	require.True(t, c.Marked().Has(5), "a recovery copy may need it")
+	require.EqualValues(t, thinSize, c.SparseBytes(0, thinSize))
+	require.NoError(t, c.Close())
+	require.Less(t, c.bytes.Load(), int64(32<<10), "the checksums alone have 1 MiB")
+
+	c.plant(3)
+	c.reopen()
+	require.ErrorIs(t, c.readExtent(3), ErrWrong)
+}
+
+func TestDataInAHoleIsNoticed(t *testing.T) {
+	for name, restart := range map[string]func(*thinCopy){
+		"open":   func(*thinCopy) {},
+		"closed": func(c *thinCopy) { require.NoError(c.t, c.Close()); c.reopen() },
+		"killed": func(c *thinCopy) { require.NoError(c.t, c.Abandon()); c.reopen() },
+		"rebooted": func(c *thinCopy) {
+			require.NoError(c.t, c.Abandon())
+			c.place.Boot = "next"
+			c.reopen()
+		},
+		"scrubbed while closed": func(c *thinCopy) {
+			require.NoError(c.t, c.Abandon())
+			c.place.Boot = "next"
+			b, err := TakeBaseline(c.place, thinHead(), c.image+".baseline", 1, true)
+			require.NoError(c.t, errors.Join(err, b.Check(c.t.Context(), c.place)))
+			require.NoError(c.t, b.Scrub(c.place, func(visited *Copy) error { return visited.ScrubExtent(8, true) }))
+			require.NoError(c.t, b.SaveScrub(c.place))
+			c.reopen()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newThinCopy(t)
+			c.writeBlock(8)
+			restart(c)
+			require.NoError(t, c.readExtent(8))
+			for _, x := range []int64{9, 500} { // beside the data, and far from it
+				c.plant(x)
+				require.Zero(t, c.SparseBytes(x*thinExtent, thinExtent))
+				_, err := c.VerifyExtent(uint32(x))
+				require.ErrorIs(t, err, ErrWrong)
+			}
+		})
+	}
+}
+
+func TestDataInAHoleOfAClosedCopyIsNoticed(t *testing.T) {
+	c := newThinCopy(t)
+	require.NoError(t, c.Close())
+	c.plant(500)
+	closed, err := OpenClosed(c.place)
+	require.NoError(t, err)
+	defer closed.Close()
+	_, err = closed.ReadAt(make([]byte, sums.Block), 500*thinExtent)
+	require.ErrorIs(t, err, ErrWrong)
+
+	b, err := TakeBaseline(c.place, thinHead(), c.image+".baseline", 1, false)
+	require.NoError(t, errors.Join(err, b.Check(t.Context(), c.place)))
+	require.True(t, b.Changed())
+}
+
+func TestDataThatBecomesAHoleIsNoticed(t *testing.T) {
+	c := newThinCopy(t)
+	c.writeBlock(500)
+	require.NoError(t, c.Close())
+	require.NoError(t, errors.Join(os.Truncate(c.image, 0), os.Truncate(c.image, thinSize)))
+	c.reopen()
+	require.EqualValues(t, 500*thinExtent, c.SparseBytes(0, thinSize))
+	require.False(t, c.SparseExtent(500))
+	require.NoError(t, c.ConfirmExtent(499, c.sumOfZeros(499)))
+	require.ErrorIs(t, c.ConfirmExtent(500, c.sumOfZeros(500)), ErrWrong)
+	_, err := c.VerifyExtent(500)
+	require.ErrorIs(t, err, ErrWrong)
+}
+
+// An earlier release leaves the map as it is, also where it accepts data without checksums.
+func TestMapIsVoidAfterAnEarlierRelease(t *testing.T) {
+	c := newThinCopy(t)
+	require.NoError(t, c.Close())
+	file, err := device.System.Open(filepath.Join(c.place.Folder, marksFile), 0)
+	require.NoError(t, err)
+	log, err := marks.Open(file)
+	require.NoError(t, err)
+	log.NewOpening()
+	require.NoError(t, errors.Join(log.Rest(log.State().Marked), log.Close()))
+	c.plant(500)
+	for range 2 {
+		c.reopen()
+		require.NoError(t, c.readExtent(500))
+		require.NoError(t, c.Close())
+	}
+}
+
+func TestChangeFromDom0VoidsTheMap(t *testing.T) {
+	c := newThinCopy(t)
+	require.NoError(t, c.Close())
+	c.plant(500)
+	c.place.Beside = true
+	c.reopen()
+	c.Forget(c.Marked())
+	c.marks.Settle()
+	require.NoError(t, c.Abandon())
+	c.place.Beside, c.place.Boot = false, "next"
+	c.reopen()
+	require.NoError(t, c.readExtent(500))
+}
+
+func TestOnlyZerosRepairAHole(t *testing.T) {
+	data := make([]byte, sums.Block)
+	require.True(t, BadBlock{Sum: blankSum}.Matches(data))
+	copy(data, []byte{0xf1, 0x76, 0xec, 0x05, 0x01}) // the CRC's polynomial
+	require.Equal(t, blankSum, sums.Of(data))
+	require.False(t, BadBlock{Sum: blankSum}.Matches(data))
+}
