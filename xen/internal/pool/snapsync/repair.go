@@ -21,6 +21,8 @@ const (
 
 // query names a piece. The digests of what the host has there follow, so that both hosts read and hash at the same time. All of it,
 // and the reply, is sent in little-endian binary.
+//
+// A query of size 0 has no digests. Its answer is an int64: for how many bytes from the offset on the holder has a hole.
 type query struct {
 	Disk, Size uint32
 	Offset     int64
@@ -62,12 +64,16 @@ type repair struct {
 	inWindow func(bytes int64, transfer func() error) error
 	suspect  func(*snapstore.Piece) bool // nil: all are
 	// original is the holder, if the target is a clone of a copy that nobody has written to since the instant. Otherwise it is nil.
-	original *Holder
+	original     *Holder
+	asksForHoles bool
 }
 
 func (r *repair) Fill(p *snapstore.Piece) error {
 	if r.suspect != nil && !r.suspect(p) {
 		return nil
+	}
+	if skipped, err := r.skipHole(p); skipped || err != nil {
+		return err
 	}
 	span := snapstore.Span{Disk: p.Disk, Offset: p.Offset, Size: p.Size}
 	q := newQuery(span)
@@ -85,6 +91,19 @@ func (r *repair) Fill(p *snapstore.Piece) error {
 	return r.inWindow(p.Size, func() error {
 		return r.fetch(p, ours, func() bool { return unreadable == nil && r.isOriginal(span, present) })
 	})
+}
+
+// skipHole skips a hole that both hosts have at a piece.
+func (r *repair) skipHole(p *snapstore.Piece) (skipped bool, err error) {
+	ours := p.TargetHole()
+	if !r.asksForHoles || ours < snapstore.PieceBytes {
+		return false, nil
+	}
+	var theirs int64
+	if err := exchange(r.conn, query{Disk: uint32(p.Disk), Offset: p.Offset}, &theirs); err != nil {
+		return false, fmt.Errorf("the transfer was interrupted: %w", err)
+	}
+	return p.Skip(min(ours, theirs)), nil
 }
 
 // fetch replaces the chunks whose digests differ. isOriginal decides about a piece that the holder cannot read.
@@ -138,6 +157,9 @@ func answer(s *snapstore.Snapshot, conn net.Conn, buffer []byte) error {
 	q, err := receiveQuery(s, conn)
 	if err != nil {
 		return err
+	}
+	if q.Size == 0 {
+		return send(conn, s.SparseBytes(int(q.Disk), q.Offset))
 	}
 	data := buffer[:q.Size]
 	r := reply{Unreadable: s.ReadAt(int(q.Disk), data, q.Offset) != nil}

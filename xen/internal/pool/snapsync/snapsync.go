@@ -23,7 +23,9 @@
 // # The same on both hosts
 //
 // S clones its own copy later, while writes go on. The hosts then compare a digest of each chunk in the suspect extents (GMAC with a
-// fresh random key), and S fetches those that differ. All extents are suspect, unless both copies were in sync in one generation from the
+// fresh random key), and S fetches those that differ. They skip what is a hole on both.
+//
+// All extents are suspect, unless both copies were in sync in one generation from the
 // instant to the end of that clone, P's copy was not reopened, and no restore was pending. Then these are:
 //
 //   - those in P's write intent at any time since the instant;
@@ -71,6 +73,8 @@ type header struct {
 	Error    string             `json:"error,omitempty"`
 	Manifest snapstore.Manifest `json:"manifest"`
 	Intent   *volume.Intent     `json:"intent,omitempty"`
+	// TellsHoles says that the holder answers a query without a size.
+	TellsHoles bool `json:"tellsHoles,omitempty"`
 }
 
 // Service is one host's end.
@@ -135,7 +139,7 @@ func (s *Service) Fetch(ctx context.Context, local *volume.Volume, id string, fr
 			return err
 		}
 		return s.withStream(ctx, from, id, func(h *header, conn net.Conn) error { // only now does its intent cover the time of the clone
-			r := &repair{conn: conn}
+			r := &repair{conn: conn, asksForHoles: h.TellsHoles}
 			r.inWindow = func(bytes int64, transfer func() error) error { return s.inWindow(ctx, from, bytes, transfer) }
 			if basis != nil {
 				r.suspect = basis.Suspects(h.Intent)
@@ -207,7 +211,7 @@ func (s *Service) serve(id string, conn net.Conn, answer answerer) {
 		return
 	}
 	defer snapshot.Close()
-	h := header{Manifest: snapshot.Manifest}
+	h := header{Manifest: snapshot.Manifest, TellsHoles: true}
 	if newest, found := s.newest.Load(snapshot.Owner.VM); found && newest.(taken).id == id {
 		h.Intent = newest.(taken).tracker.Intent()
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 	"time"
 
@@ -44,7 +45,7 @@ type Checker struct {
 func (c *Checker) Verify(ctx context.Context) error {
 	defer c.record.save()
 	began, summed := time.Now(), true
-	for piece := range c.pieces() {
+	for piece := range c.skippingHoles(0, c.pieces()) {
 		postponed, err := c.check(ctx, piece)
 		if err != nil {
 			return err
@@ -76,7 +77,7 @@ func (c *Checker) CompleteSums(ctx context.Context) error {
 		return nil
 	}
 	defer c.record.save()
-	for piece := range c.pieces() {
+	for piece := range c.skippingHoles(0, c.pieces()) {
 		if span := c.spanOf(piece); !c.lacksSums(span) && !c.lacksDigests(span) {
 			continue
 		}
@@ -96,7 +97,7 @@ func (c *Checker) Scrub(ctx context.Context, now time.Time, period time.Duration
 	}
 	round, pieces := c.record.health(), c.pieces()
 	due := int(float64(pieces) * min(1, float64(now.Sub(round.ScrubBegan))/float64(period)))
-	for piece := round.Scrubbed; piece < due; piece++ {
+	for piece := range c.skippingHoles(round.Scrubbed, due) {
 		if _, err := c.check(ctx, piece); err != nil {
 			return err
 		}
@@ -107,6 +108,23 @@ func (c *Checker) Scrub(ctx context.Context, now time.Time, period time.Duration
 		})
 	}
 	return nil
+}
+
+// skippingHoles yields the pieces from first to before end. Of a run of holes it yields only the last, and those with findings.
+func (c *Checker) skippingHoles(first, end int) iter.Seq[int] {
+	return func(yield func(int) bool) {
+		for piece := first; piece < end; {
+			span := c.spanOf(piece)
+			last := min(end, piece+max(1, int(c.SparseBytes(span.Disk, span.Offset)/PieceBytes))) - 1
+			for h := c.record.health(); piece <= last; piece++ {
+				_, damaged := slices.BinarySearch(h.Damaged, piece)
+				_, differing := slices.BinarySearch(h.Differing, piece)
+				if (piece == last || damaged || differing) && !yield(piece) {
+					return
+				}
+			}
+		}
+	}
 }
 
 // check mends one piece, and records the outcome. postponed says that some of its blocks cannot get their checksums now.

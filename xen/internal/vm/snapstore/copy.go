@@ -16,7 +16,7 @@ const syncBytes = 32 << 20
 
 // Source is the disks of a VM, such as a volume.Image or a Snapshot.
 type Source interface {
-	// Fill gives a piece its content. It may shorten the piece first. The pieces come in order, each once.
+	// Fill gives a piece its content. It may shorten the piece first, or skip a hole. The pieces come in order, each once.
 	Fill(p *Piece) error
 	// Finish follows the last piece, and returns why the pieces must not be used, or nil.
 	Finish() error
@@ -81,7 +81,7 @@ func (c *copier) copyDisk(ctx context.Context, index int, size int64, to Target)
 		if contiguous <= 0 {
 			return fmt.Errorf("its target ends after %d bytes of %d", offset, size)
 		}
-		p := &Piece{Disk: index, Offset: offset, Size: PieceBytes, to: to, at: at, buffer: c.buffer}
+		p := &Piece{Disk: index, Offset: offset, Size: PieceBytes, Rest: size - offset, to: to, at: at, buffer: c.buffer}
 		p.Shorten(min(contiguous, size-offset))
 		if err := cmp.Or(c.from.Fill(p), context.Cause(ctx)); err != nil {
 			return err

@@ -21,6 +21,7 @@ const (
 type Reader interface {
 	io.ReaderAt
 	Sparse(at, size int64) bool
+	SparseBytes(at, size int64) int64
 	CloneTo(to device.Device, toAt, at, size int64) ([]sums.Sum, error)
 	Digests(first int64, into []sums.Sum) error
 }
@@ -30,6 +31,8 @@ type Reader interface {
 type Piece struct {
 	Disk         int
 	Offset, Size int64 // bytes
+	// Rest is the most that Skip takes.
+	Rest int64
 
 	to        Target
 	at        int64 // the position in the target
@@ -41,9 +44,26 @@ type Piece struct {
 
 // Shorten limits the size. A partial chunk at the end of a disk becomes a piece of its own, because it may not be fit for a reflink.
 func (p *Piece) Shorten(size int64) {
+	p.Rest = min(p.Rest, size)
 	if p.Size = min(p.Size, size); p.Size > Chunk {
 		p.Size -= p.Size % Chunk
 	}
+}
+
+// Skip makes the piece cover the whole pieces among n bytes, and leaves the target as it is there. It reports whether there are any.
+func (p *Piece) Skip(n int64) bool {
+	if n = min(n, p.Rest) / PieceBytes * PieceBytes; n > 0 {
+		p.Size = n
+	}
+	return n > 0
+}
+
+// TargetHole returns for how many bytes from the piece's beginning on the target is known to have no data.
+func (p *Piece) TargetHole() int64 {
+	if p.to.Sums == nil {
+		return 0
+	}
+	return disk.SparseBytes(p.to.Data, p.to.Sums, p.at, p.Rest)
 }
 
 // Take fills the piece from a position of a reader on.

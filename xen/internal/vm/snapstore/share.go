@@ -43,6 +43,9 @@ type sharingWriter struct {
 	buffer   []byte
 }
 
+// NextData is device.NextData.
+func (w *sharingWriter) NextData(at int64) int64 { return device.NextData(w.Device, at) }
+
 func (w *sharingWriter) WriteAt(chunk []byte, at int64) (int, error) {
 	present := w.buffer[:len(chunk)]
 	_, unreadable := w.ReadAt(present, at)

@@ -100,6 +100,9 @@ func (s *Snapshot) noteDamage(span Span) {
 
 // Fill implements Source.
 func (s *Snapshot) Fill(p *Piece) error {
+	if p.Skip(s.SparseBytes(p.Disk, p.Offset)) {
+		return nil
+	}
 	return p.Take(diskReader{s.disks[p.Disk].Closed, s, p.Disk}, p.Offset)
 }
 

@@ -109,11 +109,16 @@ func (s *Snapshot) flushOnce() {
 // storedSums caches nothing, because a repair writes through another handle.
 func (s *Snapshot) storedSums(span Span) ([]sums.Sum, error) {
 	stored := make([]sums.Sum, span.Blocks())
-	return stored, sums.New(s.disks[span.Disk].checksums).Read(span.Offset/sums.Block, stored)
+	return stored, sums.ReadFrom(s.disks[span.Disk].checksums, span.Offset/sums.Block, stored)
 }
 
 // isHole reports whether a span has no blocks that could decay. It needs no checksums then.
 func (s *Snapshot) isHole(span Span) bool { return s.disks[span.Disk].Sparse(span.Offset, span.Size) }
+
+// SparseBytes is disk.Copy.SparseBytes for the rest of a disk.
+func (s *Snapshot) SparseBytes(disk int, offset int64) int64 {
+	return s.disks[disk].SparseBytes(offset, s.Disks[disk].Size-offset)
+}
 
 func (s *Snapshot) lacksSums(span Span) bool {
 	stored, err := s.storedSums(span)

@@ -76,7 +76,7 @@ func (b *Basis) Fill(p *snapstore.Piece) error {
 		return nil
 	}
 	return b.read(func(from snapstore.Reader) error {
-		if p.Take(from, at) != nil {
+		if !p.Skip(from.SparseBytes(at, p.Rest)) && p.Take(from, at) != nil {
 			for x := b.extentAt(at); x <= b.extentAt(at+p.Size-1); x++ {
 				b.suspect.Set(x)
 			}

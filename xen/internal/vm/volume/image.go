@@ -11,6 +11,7 @@ import (
 	"holdfast/xen/disk/device"
 	"holdfast/xen/disk/layout"
 	"holdfast/xen/internal/base/snapshot"
+	"holdfast/xen/internal/vm/snapstore"
 )
 
 // Why an image is lost.
@@ -212,23 +213,26 @@ func (r *backgroundReader) closeDisks() error {
 }
 
 // Next reads a part of a disk from an offset on, into b. It returns how many bytes it has passed; if sparse is set they are zeros,
-// and b is not used. Each part can be read only once. The offset and the length of b must be multiples of snapshot.Chunk.
+// may be more than b has, and b is not used.
+// Each part can be read only once. The offset and the length of b must be multiples of snapshot.Chunk.
 func (i *Image) Next(index int, offset int64, b []byte) (n int, sparse bool, err error) {
 	at, contiguous := layout.Place(i.parts, index, offset)
 	size := min(contiguous, int64(len(b)))
 	if size == 0 {
 		return 0, false, fmt.Errorf("disk %d has no byte %d", index, offset)
 	}
-	read := func(isSparse func(at, n int64) bool) (err error) {
-		if sparse = isSparse(at, size) && i.view.Untouched(at, size); !sparse {
+	read := func(from snapstore.Reader) (err error) {
+		if hole := from.SparseBytes(at, contiguous) / size * size; hole > 0 && i.view.Untouched(at, hole) {
+			size, sparse = hole, true
+		} else if sparse = hole > 0 && i.view.Untouched(at, size); !sparse {
 			_, err = i.view.ReadAt(b[:size], at)
 		}
 		return err
 	}
 	if i.closed != nil {
-		err = read(i.closed.Sparse)
+		err = read(i.closed)
 	} else {
-		err = i.withOpen(func(c *disk.Copy) error { return read(c.Sparse) })
+		err = i.withOpen(func(c *disk.Copy) error { return read(copyReader{c}) })
 	}
 	if failure := i.view.Err(); failure != nil {
 		return 0, false, failure

@@ -88,8 +88,15 @@ func (i *Image) Fill(p *snapstore.Piece) error {
 		return fmt.Errorf("disk %d has no byte %d", p.Disk, p.Offset)
 	}
 	p.Shorten(contiguous)
-	err := i.read(func(from snapstore.Reader) error { return p.Take(from, at) })
-	for in := int64(0); in < p.Size && err == nil; in += snapstore.Chunk {
+	var skipped bool
+	err := i.read(func(from snapstore.Reader) error {
+		hole := from.SparseBytes(at, p.Rest)
+		if skipped = i.view.Untouched(at, hole) && p.Skip(hole); skipped {
+			return nil
+		}
+		return p.Take(from, at)
+	})
+	for in := int64(0); in < p.Size && err == nil && !skipped; in += snapstore.Chunk {
 		if !i.view.Untouched(at+in, snapstore.Chunk) {
 			err = p.Replace(in, io.NewSectionReader(i.view, at+in, snapstore.Chunk))
 		}

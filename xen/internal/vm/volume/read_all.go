@@ -24,7 +24,9 @@ func (v *Volume) ReadAll(ctx context.Context, progress func(percent uint32)) err
 	for at, advanced := int64(0), time.Now(); at < size && ctx.Err() == nil; {
 		n := min(size-at, snapstore.PieceBytes)
 		err := r.read(func(from snapstore.Reader) (err error) {
-			if !from.Sparse(at, n) {
+			if hole := from.SparseBytes(at, size-at); hole >= n {
+				n = hole / n * n
+			} else {
 				_, err = from.ReadAt(buffer[:n], at)
 			}
 			return err
