@@ -5,11 +5,14 @@ import (
 	"errors"
 	"net"
 	"os"
+	"path/filepath"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"holdfast/xen/disk/device"
 	"holdfast/xen/internal/archive"
 	"holdfast/xen/internal/vm/snapstore"
 )
@@ -22,8 +25,9 @@ const (
 var thinData = bytes.Repeat([]byte("x"), chunk)
 
 // thinHolder has a snapshot "a" of a large disk with one chunk of data, and its checksums.
-func thinHolder(t *testing.T) *Service {
-	s := newService(t)
+func thinHolder(t *testing.T) *Service { return makeThinHolder(t, newService(t)) }
+
+func makeThinHolder(t *testing.T, s *Service) *Service {
 	m := snapstore.Manifest{ID: "a", Manifest: archive.Manifest{VM: "db", Disks: []archive.Disk{{Name: "xvda", Size: thinSize}}}}
 	require.NoError(t, s.store.Create(m, func(to []snapstore.Target) error {
 		_, err := to[0].Data.WriteAt(thinData, thinDataAt)
@@ -31,6 +35,40 @@ func thinHolder(t *testing.T) *Service {
 	}))
 	require.NoError(t, checker(t, s).CompleteSums(t.Context()))
 	return s
+}
+
+// sumsCounter counts the bytes that are read of snapshots' checksums.
+type sumsCounter struct {
+	device.Opener
+	read atomic.Int64
+}
+
+func (o *sumsCounter) OpenReadOnly(path string, size int64) (device.Device, error) {
+	d, err := device.ReadOnly.Open(path, size)
+	if err != nil || filepath.Ext(path) != ".sums" {
+		return d, err
+	}
+	return countedFile{d, &o.read}, nil
+}
+
+type countedFile struct {
+	device.Device
+	read *atomic.Int64
+}
+
+func (c countedFile) ReadAt(b []byte, at int64) (int, error) {
+	c.read.Add(int64(len(b)))
+	return c.Device.ReadAt(b, at)
+}
+
+func (c countedFile) NextData(at int64) int64 { return device.NextData(c.Device, at) }
+
+func TestChecksSkipHoles(t *testing.T) {
+	files := &sumsCounter{Opener: device.System}
+	s := makeThinHolder(t, serviceIn(t, t.TempDir(), files))
+	require.NoError(t, checker(t, s).Verify(t.Context()))
+	require.True(t, s.store.Health("a").Summed)
+	require.Less(t, files.read.Load(), int64(64<<10), "the checksums have 64 MiB")
 }
 
 func TestFetchSkipsHoles(t *testing.T) {

@@ -78,7 +78,7 @@ func (c *Checker) CompleteSums(ctx context.Context) error {
 	}
 	defer c.record.save()
 	for piece := range c.skippingHoles(0, c.pieces()) {
-		if span := c.spanOf(piece); !c.lacksSums(span) && !c.lacksDigests(span) {
+		if span := c.spanOf(piece); !c.isHole(span) && !c.lacksSums(span) && !c.lacksDigests(span) {
 			continue
 		}
 		if postponed, err := c.check(ctx, piece); postponed || err != nil {
