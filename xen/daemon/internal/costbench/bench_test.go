@@ -34,6 +34,7 @@ var (
 func TestMain(m *testing.M) {
 	daemontest.MainWith(func(cfg *daemon.Config) {
 		addSensors(cfg)
+		addSizeSettings(cfg)
 		cfg.KernelAnswers = os.Getenv(kernelAnswersVariable) != ""
 		cfg.Hooks.ExtentBytes = int64(firstNumber(os.Getenv(extentVariable)))
 	})
@@ -49,6 +50,8 @@ func BenchmarkCost(b *testing.B) {
 	b.Run("warm", func(b *testing.B) { measureDisk(b, 64*mib, true) })
 	b.Run("cold", func(b *testing.B) { measureDisk(b, *coldGiB<<30, false) })
 	b.Run("site", measureSite)
+	b.Run("size", measureSize)
+	b.Run("memory", measureMemory)
 }
 
 func measureNetwork(b *testing.B) {
