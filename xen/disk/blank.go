@@ -11,7 +11,7 @@ import (
 )
 
 // blankFile has the sums.BlankMap of sumsFile.
-const blankFile = "blank"
+const blankFile = "sums.blank"
 
 // openBlankMap returns the map of a closed copy, or nil if it has none that counts for its last opening.
 func (p Place) openBlankMap(open func(path string, size int64) (device.Device, error), opening uint64) (*sums.BlankMap, error) {

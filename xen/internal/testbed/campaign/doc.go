@@ -128,9 +128,10 @@
 //
 // A member may have traits, in this order. With :old it speaks the last release's protocol until a new package is installed. With :reflinks
 // its files can share blocks. With :serial or :anonymous its volumes stand for block devices with or without serial numbers, which
-// cannot. :remote is at another site, and :witness is no host. Above 200, every fifth seed has silent faults, and the one after it
+// cannot. With :holes its files show their holes, and all volumes of the pool have 12 MiB, most of them empty.
+// :remote is at another site, and :witness is no host. Above 200, every fifth seed has silent faults, and the one after it
 // has rot and finite space. Those that end in 3 or 8 have unnoticed restores, and starts beside a host that is only cut off. Even seeds
-// without silent faults have snapshots. Those that end in 4 or 9 have slow disks.
+// without silent faults have snapshots. Those that end in 4 or 9 have slow disks, and multiples of 7 have holes.
 //
 // HOST$ runs a command of holdfast there, in the background if it ends with &. The operator presses Ctrl-C after 13 s, or 45 s in an
 // upgrade. A host is a member, any, or the one that is now a VM's primary, second or recovery host, is spare (it has no copy), has a kept
@@ -162,6 +163,7 @@
 //	cold-data, read VM                guests no longer write the first three slots of a disk; the guest reads those
 //	rot VM HOST copy|snapshot N KIND  slot N goes bad in the host's copy or in the newest snapshot, and nobody reads it
 //	rot-and-cut VM HOST together|late slot 2 goes bad there, and both homes lose power; the other one may return late
+//	rot-map VM HOST header|bits KIND  that part of the copy's map of holes goes bad
 //	free-space HOST SIZE              that much is left in its folder for copies
 //	crash-after-rename HOST           reset it before its next rename is durable
 //	define VM HOST FILE               prepare data for protect, if the file is free; define-at does not ask

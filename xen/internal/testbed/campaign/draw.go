@@ -36,6 +36,7 @@ type author struct {
 	mixed   bool    // a member speaks the previous protocol
 	silent  bool    // it has silent faults
 	rots    bool    // it has latent damage and finite space
+	holes   bool    // its disks are sparse
 	risk    float64 // the chance that a command is disrupted
 
 	snapshots map[string][]string // the names that were given, by VM; nil: the plan has none
@@ -44,7 +45,7 @@ type author struct {
 // Draw returns the plan of a seed.
 func Draw(seed uint64) *Plan {
 	a := &author{Rand: rand.New(rand.NewPCG(seed, 0x6f70)), stopped: map[string]bool{}}
-	a.silent, a.rots = hasSilentFaults(seed), hasRot(seed)
+	a.silent, a.rots, a.holes = hasSilentFaults(seed), hasRot(seed), hasHoles(seed)
 	if seed%2 == 0 && !a.silent || a.rots {
 		a.snapshots = map[string][]string{}
 	}
@@ -135,6 +136,9 @@ func (a *author) drawMembers() {
 		if kind != "witness" && reflinks > 0 && a.chance(reflinks) {
 			traits += ":reflinks"
 		}
+		if kind != "witness" && a.holes && a.chance(0.9) {
+			traits += ":holes"
+		}
 		switch kind {
 		case "":
 			a.hosts, traits = append(a.hosts, name), traits+devices
@@ -188,6 +192,9 @@ func (a *author) episode(write func(*author)) {
 	a.vm = pick(a, a.vms...)
 	if a.stopped[a.vm] && a.chance(0.7) {
 		a.run("any", "start VM")
+	}
+	if a.holes && a.chance(0.15) {
+		a.add("rot-map VM %s %s %s", a.host(), pick(a, "header", "bits"), pick(a, "wrong", "unreadable"))
 	}
 	if a.chance(0.25) {
 		a.fault(a.host())

@@ -232,7 +232,7 @@ func (w *world) makeBusy(name string, d time.Duration) error {
 // write overwrites a block, and flushes all disks. Like the other methods it returns false if the guest ends first.
 func (g *guest) write() bool {
 	w, d := g.m.w, g.disks[g.random.IntN(len(g.disks))]
-	slot, block := w.firstHotSlot+g.random.IntN(len(d.slots)-w.firstHotSlot), make([]byte, blockSize)
+	slot, block := w.pickSlot(g.random, len(d.slots)), make([]byte, blockSize)
 	if !g.request(d, func(c diskClient) error { return c.Read(int64(slot)*slotSize, block) }) {
 		return false
 	}
@@ -271,7 +271,7 @@ func (g *guest) readNewSlots(d *guestDisk) bool {
 		if data = make([]byte, max(0, d.size/slotSize*slotSize-known)); len(data) == 0 {
 			return nil
 		}
-		return c.Read(known, data)
+		return readInPieces(c, known, data)
 	})
 	for ; read && len(data) > 0; data = data[slotSize:] {
 		found := g.m.w.decode(data)
@@ -281,6 +281,8 @@ func (g *guest) readNewSlots(d *guestDisk) bool {
 		if found != nil {
 			g.checkDiscarded(found, data)
 			g.checkIntact(found, data)
+		} else {
+			g.checkEmpty(d, len(d.slots), data)
 		}
 		d.slots = append(d.slots, found)
 	}

@@ -65,6 +65,7 @@ type machine struct {
 	old                     bool // its daemon speaks the previous protocol until a new package is installed
 	blockDevices, anonymous bool // its volumes stand for block devices, which may lack serial numbers
 	reflinks                bool // its file system has them
+	holes                   bool // its file system shows them
 	off                     bool
 	held                    bool // its daemon is not started again
 	noDomains, noKernel     bool
@@ -110,7 +111,7 @@ func (w *world) newMachine(spec string) (*machine, error) {
 	has := func(trait string) bool { return strings.Contains(spec, ":"+trait) }
 	m := &machine{w: w, label: label, index: byte(len(w.machines) + 1), witness: has("witness"), remote: has("remote"), old: has("old")}
 	m.blockDevices, m.anonymous = has("serial") || has("anonymous"), has("anonymous")
-	m.reflinks, m.helper = has("reflinks"), fakehelper.New(label, m.rebootForRollout)
+	m.reflinks, m.holes, m.helper = has("reflinks"), has("holes"), fakehelper.New(label, m.rebootForRollout)
 	m.folder, m.xen, m.guests = filepath.Join(w.folder, label), w.lan.NewHost(), map[string]*guest{}
 	m.volumes, m.unmarked = map[string]string{}, map[string]bool{}
 	m.addedDisks, m.foreign, m.configured = map[string]string{}, map[string][]byte{}, map[string]string{}
@@ -139,6 +140,9 @@ func (m *machine) install() (err error) {
 		m.storage.SetReflinks(storage.ReflinksInCopies)
 	} else if m.reflinks {
 		m.storage.SetReflinks(storage.ReflinksEverywhere)
+	}
+	if m.holes {
+		m.storage.ShowHoles(!m.blockDevices)
 	}
 	m.changeDisks(m.health)
 	c := member.Config{Network: member.Network{Management: m.address(model.LinkManagement).String(), Port: 9000 + m.installs}}
@@ -228,6 +232,9 @@ func (m *machine) config(p *process) (daemon.Config, error) {
 	}
 	if p.scrubs = w.scrubs; p.scrubs {
 		cfg.Engine.Mirror.Compare = 5 * time.Second
+	}
+	if w.sparse {
+		cfg.Hooks.ExtentBytes = sparseExtentBytes
 	}
 	cfg.Quiet = true // a request that is replayed to a twin would be answered as if the twin had done the write
 	cfg.State, cfg.Journal, cfg.Network, cfg.Log = m.storage.State(), p.mount.Journal(), p.links, w.log.With("at", m.label)
@@ -382,6 +389,7 @@ func (m *machine) powerOff(loss faults.Unsynced) {
 	m.xen.PowerOff()
 	m.toolstackHangs = false
 	m.fencing.clear()
+	m.w.markIf(m.hasBlankBits(), markCutWithBlankMap)
 	err := m.storage.PowerOff(loss)
 	if m.blockDevices {
 		err = errors.Join(err, m.storage.ResetWriteCounters())

@@ -42,6 +42,7 @@ const (
 	markResyncOfBlocks      = "resync-of-blocks"
 	markResyncOfExtents     = "resync-of-extents"
 	markWriteAfterChoice    = "write-after-choice"
+	markCutWithBlankMap     = "power-cut-with-blank-map"
 )
 
 var marks = []reports.MarkCount{
@@ -76,6 +77,7 @@ var marks = []reports.MarkCount{
 	{Name: markResyncOfBlocks, Text: "A resync wrote only some blocks of an extent."},
 	{Name: markResyncOfExtents, Text: "A resync or a repair wrote a whole extent."},
 	{Name: markWriteAfterChoice, Text: "A guest that was cut off answered a client after an operator had started its VM from another copy."},
+	{Name: markCutWithBlankMap, Text: "A host lost power while a copy had the checksums of holes in its map."},
 }
 
 func (w *world) mark(name string) { w.result.Marks[name]++ }

@@ -103,6 +103,9 @@ var verbs = map[string]verb{
 	"rot-and-cut": {"VM HOST together|late", true, func(w *world, a arguments) error {
 		return w.rotAndCut(w.vm(a.words[0]), a.hosts[0], a.words[2] == "late")
 	}},
+	"rot-map": {"VM HOST header|bits wrong|unreadable", false, func(_ *world, a arguments) error {
+		return a.hosts[0].rotBlankMap(a.words[0], a.words[2] == "header", a.words[3] == "unreadable")
+	}},
 	"cold-data": onWorld("", func(w *world, _ arguments) { w.firstHotSlot = coldSlots }),
 	"read":      {"VM", false, func(w *world, a arguments) error { return w.askToRead(w.vm(a.words[0])) }},
 	"free-space": {"HOST 0K|16K|64K|128K|256K|512K", true, func(_ *world, a arguments) error {
@@ -292,7 +295,12 @@ func (w *world) isolate(m *machine) {
 // slowDownLinks makes a first copy take about two seconds.
 func (w *world) slowDownLinks() {
 	w.slowLinks = true
-	w.changeLinks(w.machines, w.machines, func(wire *sim.Wire) { wire.Bandwidth = 128 })
+	w.changeLinks(w.machines, w.machines, func(wire *sim.Wire) {
+		wire.Bandwidth = 128
+		if w.sparse { // its extents are eight times as large
+			wire.Bandwidth *= 8
+		}
+	})
 }
 
 // changeLinks changes both directions of all links between two sets of machines.

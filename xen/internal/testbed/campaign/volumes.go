@@ -142,6 +142,9 @@ func (w *world) fillVolume(v *vm, m *machine, path, disk string) (writes, error)
 	if err := w.writeImage(m, path, image); err != nil {
 		return nil, err
 	}
+	if err := w.addEmptySlots(path); err != nil {
+		return nil, err
+	}
 	for x := range content {
 		x.vm = v
 	}

@@ -84,6 +84,7 @@ func Run(t *testing.T, p *Plan, holdfast CommandLine, trace io.Writer) (result R
 		time.Sleep(time.Until(planStart))
 		w := newWorld(folder, holdfast, trace)
 		w.leases = strings.Contains(p.String(), "output-lease")
+		w.sparse = strings.Contains(strings.Join(p.Members, " "), ":holes")
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		defer w.close()
@@ -134,6 +135,7 @@ type world struct {
 	turn     int
 	scrubs   bool // daemons that start compare their copies within seconds
 	leases   bool // the plan sets output-lease
+	sparse   bool // a member has the trait :holes
 	packages int  // how often a new one was installed
 
 	linkLatency, diskLatency time.Duration

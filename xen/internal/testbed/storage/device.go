@@ -45,14 +45,19 @@ type file struct {
 	rotten     map[int64]rot  // by the offset of the sector
 }
 
-// rollBack undoes the unflushed writes that a power cut loses.
-func (f *file) rollBack(loss faults.Unsynced, random *rand.Rand) error {
+// rollBack undoes the unflushed writes that a power cut loses. leavesHoles says that it also undoes their allocation.
+func (f *file) rollBack(loss faults.Unsynced, random *rand.Rand, leavesHoles bool) error {
 	for _, at := range slices.Sorted(maps.Keys(f.undo)) {
 		if loss == faults.UnsyncedLost || loss == faults.UnsyncedTorn && random.IntN(2) == 0 {
 			if _, err := f.cache.WriteAt(f.undo[at], at); err != nil {
 				return err
 			}
 			f.markRewritten(at, false)
+			if leavesHoles {
+				if err := f.freeZeros(at, sectorSize); err != nil {
+					return err
+				}
+			}
 		}
 	}
 	f.flush()

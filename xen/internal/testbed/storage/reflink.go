@@ -72,6 +72,9 @@ func (h *handle) CloneFrom(from device.Device, toAt, fromAt, size int64) error {
 			h.file.rotten[toAt+sector-fromAt] = r
 		}
 		h.m.s.clones++
+		if h.m.s.showsHoles(h.file) {
+			return h.file.freeZeros(toAt, size)
+		}
 		return nil
 	})
 }

@@ -56,6 +56,8 @@ type Storage struct {
 	log      logFolder
 	savedLog logFolder // nil: Save was not called
 
+	holesInCopies, holesInVolumes bool // see ShowHoles
+
 	vanished    bool   // see Vanish
 	capacity    *int64 // of the folder for copies, in bytes; nil: unlimited
 	spaceRanOut bool
@@ -144,7 +146,7 @@ func (s *Storage) PowerOff(unsynced faults.Unsynced) (err error) {
 		if s.healthOf(f.vm).IgnoreFlush {
 			loss = faults.UnsyncedLost
 		}
-		err = errors.Join(err, f.rollBack(s.choose(loss), s.random))
+		err = errors.Join(err, f.rollBack(s.choose(loss), s.random, s.showsHoles(f)))
 		if len(f.rotten) > 0 {
 			clear(f.unreadable)
 			rotten = append(rotten, f)
