@@ -41,6 +41,10 @@ type comparison struct {
 	confirming      side             // who is storing checksums, because the sums were equal
 	agreed          uint64           // that sum
 
+	run     uint32 // the most extents that the sums are about; each answer cuts that down to its holes
+	holes   uint32 // so many are holes on both copies, and are passed together
+	nextRun uint32 // the run to try next
+
 	urgent urgentExtents
 
 	done  int             // extents of this round
@@ -70,7 +74,7 @@ func (c *comparison) meet(now model.Time, cfg *Config, answer *model.Message) {
 
 // restart forgets what was done for the present extent.
 func (c *comparison) restart() {
-	c.id, c.again, c.filled, c.filledFor, c.confirming = 0, 0, false, 0, 0
+	c.id, c.again, c.filled, c.filledFor, c.confirming, c.holes = 0, 0, false, 0, 0, 0
 }
 
 // turn returns the time that a round has for each extent.
@@ -109,12 +113,12 @@ func (p *Primary) pumpCompare(now model.Time, out *model.Effects) {
 		return
 	}
 	c.id, c.void, c.began, c.answered, c.unread, c.unsure, c.seq = p.ops.newID(), false, now, 0, 0, 0, 0
-	c.unconfirmed, c.byBlock = 0, 0
+	c.unconfirmed, c.byBlock, c.run = 0, 0, p.runToCompare()
 	if p.hold && p.marked.Has(c.extent) {
 		c.seq = p.lastSeq // the replica may hold a write to it
 	}
 	e := out.Add(model.EffectExtentSum, p.vm)
-	e.ID, e.Count = c.id, c.extent
+	e.ID, e.Count, e.Run = c.id, c.extent, c.run
 	p.askSum(now, out)
 	p.wakeBy(now.Add(p.cfg.Resend))
 }
@@ -126,7 +130,7 @@ func (p *Primary) confirm(now model.Time, out *model.Effects) {
 	c.confirming, c.agreed, c.answered = c.unconfirmed, c.sums[local], (local|remote)&^c.unconfirmed
 	if c.confirming&local != 0 {
 		e := out.Add(model.EffectExtentSum, p.vm)
-		e.ID, e.Count, e.Flags, e.Seq = c.id, c.extent, model.FlagFinal, model.Seq(c.agreed)
+		e.ID, e.Count, e.Flags, e.Seq, e.Run = c.id, c.extent, model.FlagFinal, model.Seq(c.agreed), c.holes
 	}
 	if c.confirming&remote != 0 {
 		p.askSum(now, out)
@@ -138,9 +142,9 @@ func (p *Primary) askSum(now model.Time, out *model.Effects) {
 	c := &p.compare
 	c.sentAt = now
 	m := out.Send(model.MsgSum, p.partner, p.vm)
-	m.Gen, m.Session, m.Seq, m.ID, m.Count = p.gen, p.session, c.seq, c.id, c.extent
+	m.Gen, m.Session, m.Seq, m.ID, m.Count, m.Run = p.gen, p.session, c.seq, c.id, c.extent, c.run
 	if c.confirming != 0 {
-		m.Flags, m.Epoch = model.FlagFinal, model.Epoch(c.agreed)
+		m.Flags, m.Epoch, m.Run = model.FlagFinal, model.Epoch(c.agreed), c.holes
 	}
 }
 
@@ -160,18 +164,21 @@ func (p *Primary) wakeCompare(now model.Time, out *model.Effects) {
 	p.wakeBy(now.Add(p.cfg.Resend))
 }
 
-// nextExtent ends with an extent.
+// nextExtent ends with an extent, or a run of holes.
 func (p *Primary) nextExtent(now model.Time) {
 	c := &p.compare
+	holes := c.holes
 	c.restart()
 	c.urgent.waiting.Clear(c.extent)
 	if c.urgent.active {
 		c.endUrgent(now)
 		return
 	}
-	c.at = max(now, c.at.Add(p.cfg.turn()))
-	c.extent = (c.extent + 1) % uint32(p.cfg.Extents)
-	if c.done++; c.done < p.cfg.Extents {
+	passed := max(holes, 1)
+	c.nextRun = runAfter(holes)
+	c.at = max(now, c.at.Add(time.Duration(passed)*p.cfg.turn()))
+	c.extent = (c.extent + passed) % uint32(p.cfg.Extents)
+	if c.done += int(passed); c.done < p.cfg.Extents {
 		return
 	}
 	if !c.fault {
@@ -185,7 +192,7 @@ func (p *Primary) SumDone(now model.Time, ev *model.Event, out *model.Effects) b
 	if ev.ID != p.compare.id || ev.ID == 0 {
 		return false
 	}
-	p.summed(now, local, ev.Sum, ev.Flags, out)
+	p.summed(now, local, ev.Sum, ev.Run, ev.Flags, out)
 	return true
 }
 
@@ -196,17 +203,18 @@ func (p *Primary) Summed(now model.Time, m *model.Message, out *model.Effects) {
 	case m.ID == 0:
 		p.CompareSoon(now, m.Data, out)
 	case m.ID == p.compare.id:
-		p.summed(now, remote, uint64(m.Seq), m.Flags, out)
+		p.summed(now, remote, uint64(m.Seq), m.Run, m.Flags, out)
 	}
 }
 
-func (p *Primary) summed(now model.Time, from side, sum uint64, flags model.Flags, out *model.Effects) {
+func (p *Primary) summed(now model.Time, from side, sum uint64, holes uint32, flags model.Flags, out *model.Effects) {
 	c := &p.compare
 	if !p.bothInSync() {
 		return // it is begun anew when they are
 	}
 	c.answered |= from
 	c.sums[from] = sum
+	c.run = min(c.run, holes)
 	if flags.Has(model.FlagError) {
 		c.unread |= from
 	}
@@ -234,6 +242,9 @@ func (p *Primary) judge(now model.Time, out *model.Effects) {
 		p.sayWrong(c.filledFor, local, out)
 		p.sayExtent(model.NoticeMended, local, out)
 		c.filledFor = 0
+	}
+	if equal && c.confirming == 0 {
+		c.holes = c.run
 	}
 	switch {
 	case c.confirming != 0:

@@ -84,7 +84,9 @@ func (p *Primary) nextDirty(eligible func(x uint32) bool) (uint32, bool) {
 			if x, ok = r.dirty.Next(x); !ok || x >= span[1] {
 				break
 			}
-			if !r.touches(x, x) && eligible(x) {
+			if s := r.slotOf(x); s != nil {
+				x = s.last()
+			} else if eligible(x) {
 				return x, true
 			}
 		}
@@ -133,8 +135,9 @@ func (p *Primary) beginCopy(now model.Time, s *copySlot, out *model.Effects) {
 		s.sent = true
 		p.askExtent(now, s, out)
 	} else {
+		p.reserveRun(s)
 		e := out.Add(model.EffectExtentRead, p.vm)
-		e.ID, e.Count, e.Session, e.Data = s.id, s.extent, p.session, s.parts
+		e.ID, e.Count, e.Session, e.Data, e.Run = s.id, s.extent, p.session, s.parts, s.run
 	}
 	p.wakeBy(now.Add(p.cfg.Resend))
 }
@@ -152,7 +155,7 @@ func (p *Primary) askExtent(now model.Time, s *copySlot, out *model.Effects) {
 func (p *Primary) sendCopy(now model.Time, s *copySlot, out *model.Effects) {
 	s.went(now, max(p.cfg.Resend, 2*p.resync.took), p.cfg.IOTimeout)
 	m := out.Send(model.MsgCopy, p.partner, p.vm)
-	m.Gen, m.Session, m.Count, m.ID, m.Parts = p.gen, p.session, s.extent, s.id, s.parts
+	m.Gen, m.Session, m.Count, m.ID, m.Parts, m.Run = p.gen, p.session, s.extent, s.id, s.parts, s.run
 }
 
 func (p *Primary) slot(id uint64) *copySlot {
@@ -184,7 +187,12 @@ func (p *Primary) copyDiskDone(now model.Time, id uint64, failed bool, out *mode
 		p.localFailed = true
 	case p.resync.target == remote:
 		s.sent = true
+		shortened := p.resync.cutRun(s, s.holes)
 		p.sendCopy(now, s, out)
+		if shortened { // writes may be waiting for the other extents
+			p.resync.nextRun = runAfter(s.run)
+			p.settle(now, out)
+		}
 	default:
 		p.copied(now, s, out)
 	}
@@ -222,14 +230,19 @@ func (p *Primary) Copied(now model.Time, m *model.Message, out *model.Effects) {
 		p.remoteFailed = true
 		return
 	}
+	p.resync.cutRun(s, m.Run)
+	p.resync.nextRun = runAfter(s.run)
 	p.copied(now, s, out)
 }
 
 func (p *Primary) copied(now model.Time, s *copySlot, out *model.Effects) {
 	p.resync.took = now.Sub(s.started)
-	p.resync.dirty.Clear(s.extent)
-	p.resync.unsaved++
-	p.missed.clear(s.extent)
+	for x := s.extent; x <= s.last(); x++ {
+		p.resync.dirty.Clear(x)
+		p.resync.unsaved++
+		p.resync.pace.copied += s.cost
+		p.missed.clear(x)
+	}
 	p.adapt(s.cost)
 	p.resync.free(s)
 	if p.mending() {

@@ -40,6 +40,8 @@
 //
 // # Refinements of R7
 //
+// A resync of the replica and the comparison pass over holes many extents at a time (runs.go).
+//
 // A sequential writer has both logs mark up to 64 extents ahead, which are then treated as written (ahead.go). A guest that keeps
 // flushing after the same number of writes has the replica's flush sent right behind the last of them (flush_ahead.go).
 //

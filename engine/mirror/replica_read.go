@@ -11,6 +11,8 @@ type answer struct {
 	diskID uint64
 	id     uint64
 	extent uint32
+
+	run, written uint32 // the extents of a run, and how many of them are on the disk
 }
 
 // Read serves the primary from this copy.
@@ -26,13 +28,13 @@ func (r *Replica) Read(m *model.Message, out *model.Effects) {
 
 // Sum says what the copy has in an extent, once the writes that the primary names are on the disk. Until then it is asked again.
 func (r *Replica) Sum(m *model.Message, out *model.Effects) {
-	if m.Session != r.session || int(m.Count) >= r.cfg.Extents || r.done < m.Seq || !r.onDisk(m.Seq) {
+	if m.Session != r.session || !r.runFits(m) || r.done < m.Seq || !r.onDisk(m.Seq) {
 		return
 	}
 	if a := r.answer(m, false); a != nil {
 		a.sum, a.diskID = true, r.newID()
 		e := out.Add(model.EffectExtentSum, r.vm)
-		e.ID, e.Count, e.Flags, e.Seq = a.diskID, m.Count, m.Flags&model.FlagFinal, model.Seq(m.Epoch)
+		e.ID, e.Count, e.Flags, e.Seq, e.Run = a.diskID, m.Count, m.Flags&model.FlagFinal, model.Seq(m.Epoch), m.Run
 	}
 }
 
@@ -44,7 +46,7 @@ func (r *Replica) SumDone(ev *model.Event, out *model.Effects) bool {
 			continue
 		}
 		m := out.Send(model.MsgSummed, r.primary, r.vm)
-		m.Session, m.ID, m.Seq, m.Flags = r.session, a.id, model.Seq(ev.Sum), ev.Flags
+		m.Session, m.ID, m.Seq, m.Flags, m.Run = r.session, a.id, model.Seq(ev.Sum), ev.Flags, ev.Run
 		a.used = false
 		return true
 	}
@@ -54,12 +56,12 @@ func (r *Replica) SumDone(ev *model.Event, out *model.Effects) bool {
 // Copy writes an extent that this copy lacks. A repetition of one that is on the disk
 // already is only answered: the guest may have written to the extent since.
 func (r *Replica) Copy(m *model.Message, out *model.Effects) {
-	if m.Session != r.session || int(m.Count) >= len(r.copied) {
+	if m.Session != r.session || int(m.Count) >= len(r.copied) || !r.runFits(m) {
 		return
 	}
 	if m.ID <= r.copied[m.Count] {
 		c := out.Send(model.MsgCopied, r.primary, r.vm)
-		c.Session, c.ID, c.Count = r.session, m.ID, m.Count
+		c.Session, c.ID, c.Count, c.Run = r.session, m.ID, m.Count, r.writtenRun(m)
 		return
 	}
 	if m.Gen < r.wroteIn {
@@ -71,7 +73,7 @@ func (r *Replica) Copy(m *model.Message, out *model.Effects) {
 	}
 	a.diskID = r.newID()
 	e := out.Add(model.EffectExtentWrite, r.vm)
-	e.ID, e.Count, e.Session, e.Seq, e.Data = a.diskID, m.Count, m.Session, model.Seq(m.ID), m.Parts
+	e.ID, e.Count, e.Session, e.Seq, e.Data, e.Run = a.diskID, m.Count, m.Session, model.Seq(m.ID), m.Parts, m.Run
 }
 
 // overwrites reports whether a copy is on its way to the disk in an extent of a write. The primary keeps the two apart, except that it
@@ -79,7 +81,7 @@ func (r *Replica) Copy(m *model.Message, out *model.Effects) {
 func (r *Replica) overwrites(write *model.IO) bool {
 	first, last := write.Extents(r.cfg.ExtentSectors)
 	for i := range r.answers {
-		if a := &r.answers[i]; a.used && a.copy && first <= a.extent && a.extent <= last {
+		if a := &r.answers[i]; a.used && a.copy && first < a.extent+max(a.run, 1) && a.extent <= last {
 			return true
 		}
 	}
@@ -103,7 +105,7 @@ func (r *Replica) answer(m *model.Message, copy bool) *answer {
 		free = &r.answers[len(r.answers)-1]
 	}
 	if free != nil && m.Session == r.session {
-		*free = answer{used: true, copy: copy, id: m.ID, extent: m.Count}
+		*free = answer{used: true, copy: copy, id: m.ID, extent: m.Count, run: m.Run}
 	}
 	return free
 }
@@ -128,7 +130,10 @@ func (r *Replica) answered(id uint64, failed bool, out *model.Effects) bool {
 			m.Flags |= model.FlagError
 			r.failed = r.failed || a.copy
 		case a.copy:
-			r.copied[a.extent] = a.id
+			m.Run = a.written
+			for i := range max(a.written, 1) {
+				r.copied[a.extent+i] = a.id
+			}
 		}
 		a.used = false
 		return true

@@ -17,6 +17,7 @@ type resync struct {
 	dirty    extentSet    // extents that the stale copy lacks
 	total    int          // extents to copy when it began
 	cursor   uint32
+	nextRun  uint32 // how many extents the next slot may reserve
 	slots    []copySlot
 	active   int           // slots in use
 	took     time.Duration // the last copy of an extent
@@ -45,6 +46,8 @@ type copySlot struct {
 	sent    bool // on its way to the replica, or asked of it
 	writing bool // being written to the local copy
 	extent  uint32
+	run     uint32 // so many extents are reserved; see runs.go
+	holes   uint32 // so many of them were found to be holes
 	parts   model.Parts
 	cost    int64 // what it takes of the window
 	id      uint64
@@ -74,7 +77,7 @@ func (r *resync) stop() {
 	r.target, r.intentID, r.sendAt = 0, 0, model.Never
 	r.joinSent, r.joinFlushed, r.cleaning, r.cleanDue = false, false, false, false
 	r.unsaved, r.uncopied, r.trim = 0, nil, trim{}
-	r.active, r.pace = 0, pace{copied: r.pace.copied}
+	r.active, r.nextRun, r.pace = 0, 0, pace{copied: r.pace.copied}
 	clear(r.slots)
 }
 
@@ -101,11 +104,21 @@ func (r *resync) free(s *copySlot) {
 // touches reports whether one of the extents is being copied right now.
 func (r *resync) touches(first, last uint32) bool {
 	for s := range r.underWay {
-		if first <= s.extent && s.extent <= last {
+		if first <= s.last() && s.extent <= last {
 			return true
 		}
 	}
 	return false
+}
+
+// slotOf returns the slot in which an extent is being copied, or nil.
+func (r *resync) slotOf(x uint32) *copySlot {
+	for s := range r.underWay {
+		if s.extent <= x && x <= s.last() {
+			return s
+		}
+	}
+	return nil
 }
 
 // clean reports whether the stale copy already has all of the extents. If it has

@@ -99,7 +99,6 @@ const longestRoundTrip = 300 * time.Millisecond
 // Only the time beyond that of the fastest one counts: the rest is the link's round trip, and a long one needs more in flight.
 func (p *Primary) adapt(cost int64) {
 	pace, least := &p.resync.pace, p.cfg.cost(nil)
-	pace.copied += cost
 	took := p.resync.took
 	if pace.fastest == 0 || took < pace.fastest {
 		pace.fastest = took

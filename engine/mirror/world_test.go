@@ -27,6 +27,8 @@ type world struct {
 	now model.Time
 
 	savesProgress bool
+	// runs says how many extents a runner takes of a run that could have so many, at least 1; nil: it knows no runs.
+	runs func(most uint32) uint32
 
 	// The control log: what it says, and whether the primary has learnt it.
 	inSync    model.NodeSet
@@ -203,8 +205,10 @@ func (w *world) finish(node model.NodeID, i int, failed bool) {
 	e := &op.effect
 	failed = failed || d.refuses(&op)
 	var data []value
+	var run uint32
 	if !failed {
 		data = d.do(&op)
+		run = w.continueRun(d, &op)
 		switch e.Kind {
 		case model.EffectExtentRead:
 			w.kept[keptKey{node, e.Session, e.ID}] = data
@@ -214,7 +218,7 @@ func (w *world) finish(node model.NodeID, i int, failed bool) {
 			w.kept[keptKey{node, 0, e.ID}] = data
 		}
 	}
-	summed := model.Event{ID: e.ID, Sum: sum(data)}
+	summed := model.Event{ID: e.ID, Sum: sum(data), Run: run}
 	if failed {
 		summed.Flags = model.FlagError
 	} else if d.blind {
@@ -228,11 +232,13 @@ func (w *world) finish(node model.NodeID, i int, failed bool) {
 	case node == w.at && e.Kind == model.EffectIntent:
 		w.p.IntentDone(w.now, e.ID, failed, &w.out)
 	case node == w.at:
+		w.p.RunRead(&summed)
 		w.p.DiskDone(w.now, e.ID, failed, &w.out)
 	case w.r == nil:
 	case e.Kind == model.EffectIntent:
 		w.r.IntentDone(e.ID, failed, &w.out)
 	default:
+		w.r.RunWritten(&summed)
 		w.r.DiskDone(e.ID, failed, &w.out)
 	}
 	w.perform(node)

@@ -350,6 +350,11 @@ type Effect struct {
 	Proof   *Proof
 
 	First, Last uint32 // extents
+	// Run lets the runner go on after the extent Count, up to so many extents in all. Event.Run says how far it came:
+	//   - EffectExtentRead and EffectExtentSum: so many are holes, including the first. The data and the sum are that one's.
+	//   - EffectExtentWrite, whose data are zeros: so many are written.
+	// An EffectExtentSum with FlagFinal stores the checksums of those that are still holes. A runner may ignore all this, and say 0.
+	Run uint32
 }
 
 // Marks returns the extents that an EffectIntent is about, of a disk with n of them. ok is false if it is not about

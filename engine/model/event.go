@@ -225,4 +225,5 @@ type Event struct {
 	Copy    *CopyRecord
 
 	Duration time.Duration
+	Run      uint32 // see Effect.Run
 }

@@ -251,6 +251,9 @@ type Message struct {
 	Sums []byte
 	// Alone is for real hosts too: no other data are expected behind this write before its answer.
 	Alone bool
+	// Run is a number of extents from Count on, which are holes; see mirror/runs.go. A MsgCopy without data stands for so many, and a
+	// MsgSum asks about at most so many. Their answers say for how many they hold. 0: it is about the extent Count alone.
+	Run uint32
 }
 
 func name(names []string, i int) string {

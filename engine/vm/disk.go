@@ -248,8 +248,10 @@ func (d *disk) done(ev *model.Event) {
 	case m != nil && refused && ev.Flags.Has(model.FlagUnsure):
 		m.Unreadable(d.now(), ev.ID, d.out())
 	case m != nil:
+		m.RunRead(ev)
 		m.DiskDone(d.now(), ev.ID, refused, d.out())
 	case m == nil && r != nil && !r.SumDone(ev, d.out()):
+		r.RunWritten(ev)
 		r.DiskDone(ev.ID, refused, d.out())
 	}
 }

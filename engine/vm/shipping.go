@@ -101,8 +101,10 @@ func (s *shipping) effect(e *model.Effect) {
 		s.recorded(e.Data)
 		return
 	case model.EffectExtentWrite:
-		if s.disk.changed != nil && int(e.Count) < s.disk.space().Extents {
-			s.disk.changed.Set(e.Count)
+		for x := e.Count; x < e.Count+max(e.Run, 1); x++ {
+			if s.disk.changed != nil && int(x) < s.disk.space().Extents {
+				s.disk.changed.Set(x)
+			}
 		}
 		return
 	}

@@ -79,11 +79,8 @@ type Verification struct {
 
 // VerifyExtent reads an extent from the medium, for a comparison with the other copy. A hole has nothing there to read.
 func (c *Copy) VerifyExtent(x uint32) (Verification, error) {
-	if hole, summed := c.plainHole(x); hole {
-		if summed {
-			c.scrub.noteVerified(x)
-		}
-		return Verification{Sum: c.sumOfZeros(x), Sure: summed, Unconfirmed: !summed}, nil
+	if v, isHole := c.VerifyHole(x); isHole {
+		return v, nil
 	}
 	r, err := c.readUncached(x)
 	v := Verification{Sum: crc64.Checksum(r.data, sumTable), Sure: !slices.Contains(r.known, 0), Unconfirmed: r.missing(c.maybeUnallocated) != nil}
@@ -93,14 +90,31 @@ func (c *Copy) VerifyExtent(x uint32) (Verification, error) {
 	return v, err
 }
 
+// VerifyHole is VerifyExtent for a hole that needs no read. It does nothing to any other extent.
+func (c *Copy) VerifyHole(x uint32) (v Verification, isHole bool) {
+	isHole, summed := c.plainHole(x)
+	if !isHole {
+		return v, false
+	}
+	if summed {
+		c.scrub.noteVerified(x)
+	}
+	return Verification{Sum: c.sumOfZeros(x), Sure: summed, Unconfirmed: !summed}, true
+}
+
+// ConfirmHole is ConfirmExtent for an extent that was a hole on both copies. done is false if it is none any more.
+func (c *Copy) ConfirmHole(x uint32) (done bool, err error) {
+	done, err = c.sumHole(x)
+	if done {
+		c.scrub.noteVerified(x)
+	}
+	return done, err
+}
+
 // ConfirmExtent stores the checksums that an extent lacks, if it still has the Verification.Sum on which both copies have agreed.
 func (c *Copy) ConfirmExtent(x uint32, sum uint64) error {
 	if sum == c.sumOfZeros(x) {
-		done, err := c.sumHole(x)
-		if done {
-			c.scrub.noteVerified(x)
-		}
-		if done || err != nil {
+		if done, err := c.ConfirmHole(x); done || err != nil {
 			return err
 		}
 	}

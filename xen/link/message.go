@@ -46,6 +46,7 @@ const (
 	fieldEarlierIndex
 	fieldIODisk
 	fieldParts
+	fieldRun
 )
 
 // number is a place of a message and the number that stands there.
@@ -107,6 +108,9 @@ func encodeFields(b []byte, m *model.Message) []byte {
 	if len(m.Parts) > 0 {
 		b = protowire.AppendBytes(protowire.AppendTag(b, fieldParts, protowire.BytesType), m.Parts)
 	}
+	if m.Run != 0 {
+		b = protowire.AppendVarint(protowire.AppendTag(b, fieldRun, protowire.VarintType), uint64(m.Run))
+	}
 	if m.Alone {
 		b = protowire.AppendVarint(protowire.AppendTag(b, fieldAlone, protowire.VarintType), 1)
 	}
@@ -151,6 +155,10 @@ func Decode(b []byte) (*model.Message, error) {
 			var disk uint64
 			disk, n = protowire.ConsumeVarint(b)
 			m.IO.Disk = uint16(disk)
+		case kind == protowire.VarintType && field == fieldRun:
+			var run uint64
+			run, n = protowire.ConsumeVarint(b)
+			m.Run = uint32(run)
 		case kind == protowire.BytesType && field == fieldParts:
 			var parts []byte
 			parts, n = protowire.ConsumeBytes(b)

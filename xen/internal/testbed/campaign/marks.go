@@ -42,6 +42,7 @@ const (
 	markResyncOfBlocks      = "resync-of-blocks"
 	markResyncOfExtents     = "resync-of-extents"
 	markWriteAfterChoice    = "write-after-choice"
+	markResyncOfHoles       = "resync-of-holes"
 	markCutWithBlankMap     = "power-cut-with-blank-map"
 )
 
@@ -78,6 +79,7 @@ var marks = []reports.MarkCount{
 	{Name: markResyncOfExtents, Text: "A resync or a repair wrote a whole extent."},
 	{Name: markWriteAfterChoice, Text: "A guest that was cut off answered a client after an operator had started its VM from another copy."},
 	{Name: markCutWithBlankMap, Text: "A host lost power while a copy had the checksums of holes in its map."},
+	{Name: markResyncOfHoles, Text: "A resync sent several extents of holes in one message."},
 }
 
 func (w *world) mark(name string) { w.result.Marks[name]++ }
@@ -94,6 +96,7 @@ func (w *world) markEffect(e *model.Effect) {
 		w.locked(func() {
 			w.markIf(len(e.Data) > 0, markResyncOfBlocks)
 			w.markIf(len(e.Data) == 0, markResyncOfExtents)
+			w.markIf(e.Run > 1, markResyncOfHoles)
 		})
 	}
 }

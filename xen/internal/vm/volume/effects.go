@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"holdfast/engine/model"
 	"holdfast/engine/planted"
@@ -161,7 +162,7 @@ func (v *Volume) readForPeer(e *model.Effect) {
 			return data, err
 		})
 	case e.Flags.Has(model.FlagFull): // the peer copies a whole extent
-		v.readExtent(e.ID, extent, &v.payloads.reads, uint64(e.Seq), e.Flags.Has(model.FlagOn))
+		v.readExtent(e.ID, extent, 0, &v.payloads.reads, uint64(e.Seq), e.Flags.Has(model.FlagOn))
 	default:
 		v.read(e.ID, e.IO, uint64(e.Seq))
 	}
@@ -169,7 +170,7 @@ func (v *Volume) readForPeer(e *model.Effect) {
 
 func (v *Volume) readForResync(e *model.Effect) {
 	if len(e.Data) == 0 {
-		v.readExtent(e.ID, e.Count, &v.payloads.extents, e.ID, true)
+		v.readExtent(e.ID, e.Count, e.Run, &v.payloads.extents, e.ID, true)
 		return
 	}
 	extent, parts := e.Count, slices.Clone(e.Data)
@@ -189,18 +190,18 @@ func (v *Volume) read(id uint64, io model.IO, key uint64) {
 	})
 }
 
-// readExtent reads an extent for a resync. skipZeros says that the peer takes a message without data for zeros.
-func (v *Volume) readExtent(id uint64, extent uint32, into *payloadCache, key uint64, skipZeros bool) {
+// readExtent reads an extent for a resync, or finds a run of holes there. skipZeros says that the peer takes a message without data for zeros.
+func (v *Volume) readExtent(id uint64, extent, run uint32, into *payloadCache, key uint64, skipZeros bool) {
 	state := v.sourceState()
-	v.readInto(id, into, key, func(c *disk.Copy) (sums.Data, error) {
-		read := func() (data sums.Data, err error) {
-			data.Bytes, err = c.ReadExtentSince(extent, state)
-			return data, err
+	v.readRunInto(id, into, key, func(c *disk.Copy) (data sums.Data, holes uint32, err error) {
+		if began := time.Now(); skipZeros && c.SparseExtent(extent) {
+			return sums.Data{Discard: true}, continueRun(extent, run, began, c.SparseExtent), nil
 		}
-		if skipZeros {
-			return readUnlessZeros(c, extent, read)
+		data.Bytes, err = c.ReadExtentSince(extent, state)
+		if err == nil && skipZeros {
+			data = discardIfBlank(data)
 		}
-		return read()
+		return data, 0, err
 	})
 }
 
@@ -210,18 +211,33 @@ func readUnlessZeros(c *disk.Copy, extent uint32, read func() (sums.Data, error)
 		return sums.Data{Discard: true}, nil
 	}
 	data, err := read()
-	if err == nil && device.IsBlank(data.Bytes) {
-		data.Lease.Release()
-		data = sums.Data{Discard: true}
+	if err == nil {
+		data = discardIfBlank(data)
 	}
 	return data, err
 }
 
+func discardIfBlank(data sums.Data) sums.Data {
+	if !device.IsBlank(data.Bytes) {
+		return data
+	}
+	data.Lease.Release()
+	return sums.Data{Discard: true}
+}
+
 func (v *Volume) readInto(id uint64, into *payloadCache, key uint64, read func(*disk.Copy) (sums.Data, error)) {
+	v.readRunInto(id, into, key, func(c *disk.Copy) (sums.Data, uint32, error) {
+		data, err := read(c)
+		return data, 0, err
+	})
+}
+
+func (v *Volume) readRunInto(id uint64, into *payloadCache, key uint64, read func(*disk.Copy) (data sums.Data, holes uint32, err error)) {
 	var data sums.Data
+	var holes uint32
 	v.start(operation{
 		do: func(c *disk.Copy) (err error) {
-			data, err = read(c)
+			data, holes, err = read(c)
 			return err
 		},
 		done: func(err error) {
@@ -231,25 +247,26 @@ func (v *Volume) readInto(id uint64, into *payloadCache, key uint64, read func(*
 			if err == nil {
 				v.keep(into, 0, key, data)
 			}
-			v.report(model.EventDisk, id, err)
+			v.reportRun(id, holes, err)
 		},
 	})
 }
 
 func (v *Volume) sumExtent(e *model.Effect) {
 	id, extent, confirms, agreed := e.ID, e.Count, e.Flags.Has(model.FlagFinal), uint64(e.Seq)
+	run := e.Run
 	var found disk.Verification
 	v.start(operation{
 		do: func(c *disk.Copy) (err error) {
 			if confirms {
-				return c.ConfirmExtent(extent, agreed)
+				return confirmRun(c, extent, run, agreed)
 			}
-			found, err = c.VerifyExtent(extent)
+			found, run, err = verifyRun(c, extent, run)
 			return err
 		},
 		done: func(err error) {
 			ev := v.completion(model.EventDisk, id, err)
-			ev.Sum = found.Sum
+			ev.Sum, ev.Run = found.Sum, run
 			ev.Flags |= model.FlagOn
 			if found.Unconfirmed {
 				ev.Flags |= model.FlagFull
@@ -267,7 +284,7 @@ func (v *Volume) writeExtent(e *model.Effect) {
 	data := v.payloads.fromPeer.Take(e.Session, uint64(e.Seq))
 	size, permit := int64(v.head.ExtentSectors)*disk.Sector, v.overwritePermit(e)
 	g, state, proof := v.geometry, v.targetState(e.Proof), e.Proof
-	overwrite := func(c *disk.Copy) error {
+	overwriteOne := func(c *disk.Copy, extent uint32) error {
 		if !unsure {
 			data.Bytes = c.KeepUntouched(extent, data.Bytes, state)
 			_ = v.save(&g, otherLost, c.Unproven(extent, data.Bytes)...) // these blocks keep their bytes
@@ -276,6 +293,22 @@ func (v *Volume) writeExtent(e *model.Effect) {
 			return err
 		}
 		return overwriteExtent(permit, c, extent, data, unsure)
+	}
+	run, written := e.Run, uint32(0)
+	if !data.Discard || v.image != nil { // an image would first have to keep all that the run may overwrite
+		run = min(run, 1)
+	}
+	overwrite := func(c *disk.Copy) error {
+		began := time.Now()
+		err := overwriteOne(c, extent)
+		if err != nil {
+			return err
+		}
+		written = continueRun(extent, run, began, func(next uint32) bool {
+			err = overwriteOne(c, next)
+			return err == nil
+		})
+		return err
 	}
 	if parts := slices.Clone(e.Data); len(parts) > 0 {
 		overwrite = func(c *disk.Copy) error {
@@ -296,7 +329,7 @@ func (v *Volume) writeExtent(e *model.Effect) {
 	v.start(operation{
 		outsideEpoch: true,
 		do:           v.preserving(int64(extent)*size, size, overwrite),
-		done:         func(err error) { v.report(model.EventDisk, id, err) },
+		done:         func(err error) { v.reportRun(id, written, err) },
 	})
 }
 

@@ -139,6 +139,13 @@ func (v *Volume) report(kind model.EventKind, id uint64, err error) {
 	v.node.Step(&ev)
 }
 
+// reportRun is report for an effect with a model.Effect.Run.
+func (v *Volume) reportRun(id uint64, run uint32, err error) {
+	ev := v.completion(model.EventDisk, id, err)
+	ev.Run = run
+	v.node.Step(&ev)
+}
+
 func errorFlags(err error) model.Flags {
 	switch {
 	case err == nil:
