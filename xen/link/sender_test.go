@@ -260,6 +260,13 @@ func TestHeartbeatCarriesTheEarlierIndex(t *testing.T) {
 	require.Equal(t, sent, received)
 }
 
+func TestCopyCarriesItsRun(t *testing.T) {
+	sent := &model.Message{Kind: model.MsgCopy, Count: 5, Run: 256}
+	received, err := Decode(Encode(nil, sent))
+	require.NoError(t, err)
+	require.Equal(t, sent, received)
+}
+
 // The receiver reads nothing until all is sent, so a direct write finds the socket full, and the later messages take the queue.
 func TestDirectSendsNeitherWaitNorOvertake(t *testing.T) {
 	a, b := twoEnds(t)
