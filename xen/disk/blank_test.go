@@ -31,33 +31,47 @@ type thinCopy struct {
 	place Place
 	image string
 	bytes atomic.Int64
+	calls atomic.Int64 // on the same files, of any kind
 }
 
 type countedFile struct {
 	device.Device
-	bytes *atomic.Int64
+	bytes, calls *atomic.Int64
 }
 
 func (f countedFile) ReadAt(b []byte, at int64) (int, error) {
 	f.bytes.Add(int64(len(b)))
+	f.calls.Add(1)
 	return f.Device.ReadAt(b, at)
 }
 
 func (f countedFile) WriteAt(b []byte, at int64) (int, error) {
 	f.bytes.Add(int64(len(b)))
+	f.calls.Add(1)
 	return f.Device.WriteAt(b, at)
 }
 
-func (f countedFile) NextData(at int64) int64 { return device.NextData(f.Device, at) }
+func (f countedFile) NextData(at int64) int64 {
+	f.calls.Add(1)
+	return device.NextData(f.Device, at)
+}
 
-func (f countedFile) Evict(at, size int64) { device.Evict(f.Device, at, size) }
+func (f countedFile) Sync() error {
+	f.calls.Add(1)
+	return f.Device.Sync()
+}
+
+func (f countedFile) Evict(at, size int64) {
+	f.calls.Add(1)
+	device.Evict(f.Device, at, size)
+}
 
 func (c *thinCopy) Open(path string, size int64) (device.Device, error) {
 	d, err := c.Opener.Open(path, size)
 	if err != nil || filepath.Base(path) == marksFile {
 		return d, err
 	}
-	return countedFile{d, &c.bytes}, nil
+	return countedFile{d, &c.bytes, &c.calls}, nil
 }
 
 func (c *thinCopy) Create(path string, size int64) (device.Device, error) {
@@ -65,7 +79,7 @@ func (c *thinCopy) Create(path string, size int64) (device.Device, error) {
 	if err != nil || filepath.Base(path) == marksFile {
 		return d, err
 	}
-	return countedFile{d, &c.bytes}, nil
+	return countedFile{d, &c.bytes, &c.calls}, nil
 }
 
 func thinHead() marks.Head {
@@ -77,8 +91,8 @@ func newThinCopy(t *testing.T) *thinCopy {
 	c := &thinCopy{t: t, Opener: device.System, image: filepath.Join(folder, "image")}
 	require.NoError(t, errors.Join(os.WriteFile(c.image, nil, 0o600), os.Truncate(c.image, thinSize)))
 	c.place = Place{
-		Folder: filepath.Join(folder, "db"), Promises: filepath.Join(folder, "promises"), Recent: filepath.Join(folder, "ring"), Devices: c,
-		Disks: []Disk{{Path: c.image, Size: thinSize}}, Parts: []layout.Part{{Size: thinSize, Room: thinSize}},
+		Folder: filepath.Join(folder, "db"), Promises: filepath.Join(folder, "promises"), Recent: filepath.Join(folder, "db.checksums"),
+		Devices: c, Disks: []Disk{{Path: c.image, Size: thinSize}}, Parts: []layout.Part{{Size: thinSize, Room: thinSize}},
 	}
 	c.reopen()
 	t.Cleanup(func() { _ = c.Abandon() })
@@ -241,4 +255,47 @@ func TestOnlyZerosRepairAHole(t *testing.T) {
 	copy(data, []byte{0xf1, 0x76, 0xec, 0x05, 0x01}) // the CRC's polynomial
 	require.Equal(t, blankSum, sums.Of(data))
 	require.False(t, BadBlock{Sum: blankSum}.Matches(data))
+}
+
+func TestSmallRingSparesChecksums(t *testing.T) {
+	c := newThinCopy(t)
+	require.NoError(t, c.Close())
+	others := filepath.Join(filepath.Dir(c.place.Recent), "others.checksums")
+	require.NoError(t, errors.Join(os.WriteFile(others, nil, 0o600), os.Truncate(others, recentBudget)))
+	c.reopen()
+	require.Equal(t, smallRecent, len(c.sums.recent.ring))
+
+	c.writeBlock(3)
+	for range smallRecent {
+		require.NoError(t, c.Write(3*thinExtent/Sector, bytes.Repeat([]byte{8}, sums.Block), false))
+	}
+	c.writeBlock(9)
+	require.NoError(t, errors.Join(c.Abandon(), os.Remove(others)))
+	c.plant(3)
+	c.plant(9)
+	c.reopen()
+	require.ErrorIs(t, c.readExtent(3), ErrWrong)
+	require.ErrorIs(t, c.readExtent(9), ErrWrong)
+}
+
+func TestWarmRequestTakesOneCall(t *testing.T) {
+	c, block := newThinCopy(t), bytes.Repeat([]byte{7}, sums.Block)
+	const warmExtents, blocks = 16, 16 * thinExtent / sums.Block
+	c.marks.Intend(0, warmExtents-1, nil)
+	c.marks.Settle()
+	callsFor := func(request func(sector uint64) error) int64 {
+		before := c.calls.Load()
+		for number := range uint64(blocks) {
+			require.NoError(t, request(number*sums.Block/Sector))
+		}
+		return c.calls.Load() - before
+	}
+	write := func(sector uint64) error { return c.Write(sector, block, false) }
+	read := func(sector uint64) error { return c.Read(sector, block) }
+	readHole := func(sector uint64) error { return read(thinSize/2/Sector + sector) }
+
+	callsFor(write)
+	require.EqualValues(t, blocks, callsFor(write))
+	require.EqualValues(t, blocks, callsFor(read))
+	require.EqualValues(t, blocks, callsFor(readHole))
 }

@@ -30,11 +30,49 @@ import (
 const (
 	// recentFormat changes with the layout of the file, so that other releases ignore it.
 	recentFormat = "holdfast recent checksums 2"
-	// recentFormatWithMap is the same layout for a copy with a sums.BlankMap, whose bits an earlier release would not clear.
-	recentFormatWithMap = "holdfast recent checksums 3"
+	// laterRecentFormat is the same layout for a ring that an earlier release must not replay: a small one, or that of a copy with a
+	// sums.BlankMap, whose bits it would not clear. Its key also covers the number of entries.
+	laterRecentFormat = "holdfast recent checksums 3"
 	// The ring has an entry for each sector of a small disk, within these bounds.
 	leastRecent, mostRecent = 1 << 10, 1 << 17
+	// Once the rings of a host have recentBudget bytes, further ones get smallRecent entries, or 200 VMs would fill /run. A copy with a
+	// small ring writes its tables more often.
+	recentBudget, smallRecent = 48 << 20, 1 << 13
+
+	recentEntryBytes = int(unsafe.Sizeof(recentEntry{}))
 )
+
+// sizingRecent keeps copies that open at the same time from all taking the same room.
+var sizingRecent sync.Mutex
+
+func usualRecentEntries(head *marks.Head) int {
+	return int(min(max(head.Size/Sector, leastRecent), mostRecent))
+}
+
+// newRecentEntries returns the size for a new ring. The other rings of the host are the files beside it with the same extension.
+func (p Place) newRecentEntries(head *marks.Head) int {
+	files, _ := os.ReadDir(filepath.Dir(p.Recent)) // without the folder there will be no ring
+	var used int64
+	for _, file := range files {
+		if filepath.Ext(file.Name()) != filepath.Ext(p.Recent) {
+			continue
+		}
+		if info, err := file.Info(); err == nil {
+			used += info.Size()
+		}
+	}
+	if used >= recentBudget {
+		return min(usualRecentEntries(head), smallRecent)
+	}
+	return usualRecentEntries(head)
+}
+
+// recentLayout returns how many words the bitmap in the file has, and where that and the ring begin.
+func recentLayout(head *marks.Head) (words, blindAt, ringAt int) {
+	const wordSize = 8
+	words, blindAt = (int(head.Extents)+63)/64, int(unsafe.Sizeof(recentHeader{}))
+	return words, blindAt, blindAt + words*wordSize
+}
 
 type recentHeader struct {
 	key   atomic.Uint64 // see recentKey; 0: the file is void
@@ -65,17 +103,18 @@ type recentSums struct {
 }
 
 // recentKey ties the file to one opening of a copy in one boot. After any other opening, the copy may have writes that the ring lacks.
-func (p Place) recentKey(format string, head *marks.Head, opening uint64) uint64 {
+func (p Place) recentKey(head *marks.Head, opening uint64, entries int, hasMap bool) uint64 {
+	format := recentFormat
+	if hasMap || entries != usualRecentEntries(head) {
+		format = fmt.Sprint(laterRecentFormat, " ", entries)
+	}
 	return xxhash.Sum64String(fmt.Sprintln(format, p.Boot, head.Size, opening)) | 1
 }
 
 // mapFile maps the file. It allocates all of it first, because a store to a full file system would end the process.
-func (r *recentSums) mapFile(path string, flags int, head *marks.Head) error {
-	const wordSize = 8
-	words, entries := (int(head.Extents)+63)/64, int(min(max(head.Size/Sector, leastRecent), mostRecent))
-	blindAt := int(unsafe.Sizeof(recentHeader{}))
-	ringAt := blindAt + words*wordSize
-	size := ringAt + entries*int(unsafe.Sizeof(recentEntry{}))
+func (r *recentSums) mapFile(path string, flags int, head *marks.Head, entries int) error {
+	words, blindAt, ringAt := recentLayout(head)
+	size := ringAt + entries*recentEntryBytes
 	file, err := os.OpenFile(path, os.O_RDWR|unix.O_NOFOLLOW|flags, 0o600)
 	if err != nil {
 		return err
@@ -104,13 +143,12 @@ func (c *Copy) beginRecent(p Place, opening uint64) {
 	r := &c.sums.recent
 	r.path, r.writeTable = p.Recent, c.sums.writeOut
 	removeRecent(r.path)
-	if r.mapFile(r.path, os.O_CREATE|os.O_EXCL, &c.head) == nil {
+	sizingRecent.Lock()
+	defer sizingRecent.Unlock()
+	entries := p.newRecentEntries(&c.head)
+	if r.mapFile(r.path, os.O_CREATE|os.O_EXCL, &c.head, entries) == nil {
 		copy(r.blind, c.blind)
-		format := recentFormat
-		if c.sums.blank != nil {
-			format = recentFormatWithMap
-		}
-		r.header.key.Store(p.recentKey(format, &c.head, opening))
+		r.header.key.Store(p.recentKey(&c.head, opening, entries, c.sums.blank != nil))
 	}
 }
 
@@ -124,7 +162,8 @@ func (p Place) ReplayChecksums() {
 		return
 	}
 	defer done()
-	if _, err := os.Lstat(p.Recent); err != nil || p.mounted() != nil {
+	info, err := os.Lstat(p.Recent)
+	if err != nil || p.mounted() != nil {
 		return
 	}
 	file, err := p.devices().Open(filepath.Join(p.Folder, marksFile), 0) // which locks the copy
@@ -140,14 +179,16 @@ func (p Place) ReplayChecksums() {
 	defer log.Detach()
 	head, state := log.Head(), log.State()
 	var r recentSums
-	if r.mapFile(p.Recent, 0, &head) != nil {
+	_, _, ringAt := recentLayout(&head)
+	entries := (int(info.Size()) - ringAt) / recentEntryBytes
+	if entries < leastRecent || r.mapFile(p.Recent, 0, &head, entries) != nil {
 		return
 	}
 	defer r.close()
 	voided := unreliableExtents(&state)
 	lostRecords := p.promised(head.Made).Count > state.Promises // another one could hide that from the next opening
 	key := r.header.key.Load()
-	fits := key == p.recentKey(recentFormat, &head, state.Opening) || key == p.recentKey(recentFormatWithMap, &head, state.Opening)
+	fits := key == p.recentKey(&head, state.Opening, entries, false) || key == p.recentKey(&head, state.Opening, entries, true)
 	if !fits || voided.Len() == 0 || lostRecords {
 		return
 	}

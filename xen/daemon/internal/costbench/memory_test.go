@@ -3,6 +3,8 @@ package costbench
 import (
 	"flag"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"testing"
 	"time"
@@ -19,7 +21,21 @@ var (
 	extentMiB = flag.Int64("extent-mib", 0, "size of the extents in the rows size and memory; 0: the usual one. Larger ones shorten resyncs")
 )
 
-// measureMemory gives a pool many VMs with disks of 20 GiB at level ha. It fails if a daemon has ever had 1 GiB resident.
+// ringBytes returns the size of a member's rings of recent checksums. They take memory in /run even before the daemon has touched them.
+func ringBytes(b *testing.B, m *daemontest.Member) (bytes float64) {
+	paths, err := filepath.Glob(filepath.Join(filepath.Dir(m.Disk("vm0")), "*.checksums"))
+	require.NoError(b, err)
+	require.Len(b, paths, *memoryVMs)
+	for _, path := range paths {
+		info, err := os.Stat(path)
+		require.NoError(b, err)
+		bytes += float64(info.Size())
+	}
+	return bytes
+}
+
+// measureMemory gives a pool many VMs with disks of 20 GiB at level ha. It fails if a daemon has ever had 1 GiB resident,
+// together with its rings.
 func measureMemory(b *testing.B) {
 	b.Setenv("TMPDIR", tools.XFS(b, int64(3**memoryVMs+10)*smallDisk))
 	b.Setenv(extentVariable, fmt.Sprint(*extentMiB*mib))
@@ -27,8 +43,9 @@ func measureMemory(b *testing.B) {
 	report := func(when string) {
 		for _, m := range []*daemontest.Member{p.A, p.B} {
 			peak := procValue(b, m, "status", "VmHWM") * 1024
-			printRow("memory/"+when+", on "+m.Name(), fmt.Sprintf("%.0f MiB", peak/mib), nil)
-			require.Less(b, peak, float64(gib))
+			rings := ringBytes(b, m)
+			printRow("memory/"+when+", on "+m.Name(), fmt.Sprintf("%.0f + %.0f MiB", peak/mib, rings/mib), nil)
+			require.Less(b, peak+rings, float64(gib))
 		}
 	}
 	for i := range *memoryVMs {
