@@ -73,6 +73,18 @@ func TestSampleOfSlowDisks(t *testing.T) {
 	}
 }
 
+func TestSampleOfHoles(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it is for the run without the race detector")
+	}
+	for _, seed := range []uint64{203, 210} {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			result := passes(t, campaign.Draw(seed), fmt.Sprintf("holdfast campaign show %d --backend daemon", seed))
+			require.NotZero(t, result.Marks["resync-of-holes"])
+		})
+	}
+}
+
 // The copy on b is open as the source of a resync when the VM starts there. It has to be closed and checked first, without any fault.
 func TestStartFromTheSourceOfAResync(t *testing.T) {
 	t.Parallel()
