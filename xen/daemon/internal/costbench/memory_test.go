@@ -39,6 +39,7 @@ func ringBytes(b *testing.B, m *daemontest.Member) (bytes float64) {
 func measureMemory(b *testing.B) {
 	b.Setenv("TMPDIR", tools.XFS(b, int64(3**memoryVMs+10)*smallDisk))
 	b.Setenv(extentVariable, fmt.Sprint(*extentMiB*mib))
+	b.Setenv(bootVariable, "first")
 	p := daemontest.StartServers(b)
 	report := func(when string) {
 		for _, m := range []*daemontest.Member{p.A, p.B} {

@@ -37,6 +37,8 @@ const (
 	// These tell the daemons' processes their folder for backups, and how long a round of the scrub takes.
 	backupsVariable = "HOLDFAST_BENCH_BACKUPS"
 	scrubVariable   = "HOLDFAST_BENCH_SCRUB"
+	// bootVariable names their machine's boot, without which they keep no rings of recent checksums.
+	bootVariable = "HOLDFAST_BENCH_BOOT"
 	// slowScrub is a round of ten years, which keeps the scrub's reads out of the other rows.
 	slowScrub = "87600h"
 )
@@ -45,6 +47,7 @@ func addSizeSettings(cfg *daemon.Config) {
 	if folder := os.Getenv(backupsVariable); folder != "" {
 		cfg.Backups = member.Destinations{"nas": {Folder: folder}}
 	}
+	cfg.Boot = cmp.Or(os.Getenv(bootVariable), cfg.Boot)
 	round, _ := time.ParseDuration(os.Getenv(scrubVariable)) // empty: the default
 	cfg.Engine.Mirror.Compare = cmp.Or(round, cfg.Engine.Mirror.Compare)
 }
