@@ -80,7 +80,7 @@ func TestSampleOfHoles(t *testing.T) {
 	for _, seed := range []uint64{203, 210} {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			result := passes(t, campaign.Draw(seed), fmt.Sprintf("holdfast campaign show %d --backend daemon", seed))
-			require.NotZero(t, result.Marks["resync-of-holes"])
+			require.NotZero(t, result.Marks["power-cut-with-blank-map"])
 		})
 	}
 }
