@@ -39,11 +39,6 @@ func (s *Source) Acknowledged(now model.Time, epoch model.Epoch, out *model.Effe
 // Await makes points wait for epochs: from the moment when a secondary may take over.
 func (s *Source) Await() { s.holds = s.holds || !planted.On(planted.PointUncommitted) }
 
-// Hold is the former name of Await.
-//
-// Deprecated: Use Await.
-func (s *Source) Hold() { s.Await() }
-
 // Exposed tells that this host holds the only copy by the log's word: whatever is completed may be in a point.
 func (s *Source) Exposed(now model.Time, out *model.Effects) {
 	s.holds, s.ends, s.lackAfter = false, s.ends[:0], model.Never

@@ -26,11 +26,6 @@ func NewHolder(cfg Config) *Holder { return &Holder{cfg: cfg} }
 // Valid reports whether an instance may be started here: if this host cannot renew, its watchdog will reset it.
 func (h *Holder) Valid() bool { return h.guard }
 
-// Held is the former name of Valid.
-//
-// Deprecated: Use Valid.
-func (h *Holder) Held() bool { return h.Valid() }
-
 // Asking returns the number of the round for which the node has to propose a renewal, again and again until it is
 // granted. ok is false if there is none.
 func (h *Holder) Asking() (round uint64, ok bool) { return h.round, h.asking }

@@ -150,11 +150,6 @@ func (p *Primary) beginEpoch() {
 	p.openEpoch.seq, p.openEpoch.stamp = p.lastSeq, p.stamp
 }
 
-// Hold is the former name of HoldBack.
-//
-// Deprecated: Use HoldBack.
-func (p *Primary) Hold(epoch model.Epoch) { p.HoldBack(epoch) }
-
 // Boundary ends the running epoch and returns its last write and whether the guest asked for durability.
 func (p *Primary) Boundary(next model.Epoch) (last model.Seq, durable bool) {
 	durable = p.durable

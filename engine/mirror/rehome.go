@@ -5,11 +5,6 @@ import "holdfast/engine/model"
 // Partner returns the host of the other copy.
 func (p *Primary) Partner() model.NodeID { return p.partner }
 
-// Peer is the former name of Partner.
-//
-// Deprecated: Use Partner.
-func (p *Primary) Peer() model.NodeID { return p.Partner() }
-
 // Rehome makes partner the host of the other copy, in place of one whose copy is no part of the VM any
 // more. A session with that one ends. The new host's copy begins with all extents marked, so that
 // everything is copied to it.

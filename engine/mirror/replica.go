@@ -118,11 +118,6 @@ func (r *Replica) Unchanged(session uint64, seq model.Seq, extents model.Bitmap)
 // Received returns the newest write that is held or done with all before it.
 func (r *Replica) Received() model.Seq { return r.done }
 
-// Held is the former name of Received.
-//
-// Deprecated: Use Received.
-func (r *Replica) Held() model.Seq { return r.Received() }
-
 // Open follows a new session of primary and tells it what this copy may have
 // written since the copies were last equal (R7).
 func (r *Replica) Open(primary model.NodeID, session uint64, out *model.Effects) {

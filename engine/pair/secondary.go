@@ -44,11 +44,6 @@ func (s *Secondary) Newest() model.Epoch { return s.newest }
 // NewestGen returns the generation in which that checkpoint was sent.
 func (s *Secondary) NewestGen() model.Gen { return s.gen }
 
-// Holds is the former name of Newest.
-//
-// Deprecated: Use Newest.
-func (s *Secondary) Holds() model.Epoch { return s.Newest() }
-
 // HandedOver reports that the newest checkpoint came with the request to take over.
 func (s *Secondary) HandedOver() bool { return s.final && s.newest != 0 }
 

@@ -129,11 +129,6 @@ func (c Config) Partner(node model.NodeID) model.NodeID {
 	return c.Homes.Other(node)
 }
 
-// Peer is the former name of Partner.
-//
-// Deprecated: Use Partner.
-func (c Config) Peer(node model.NodeID) model.NodeID { return c.Partner(node) }
-
 // HomeSince returns the generation in which node became a home of the VM, 0 if that was when the VM was created. A
 // home's copy belongs to that generation and to no other. A former home that comes back must not go on with what it
 // once held, because nobody knows any more what that lacks.

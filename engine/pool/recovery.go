@@ -45,11 +45,6 @@ func (c Config) KeepsHomes() bool { return c.Recovery != model.NoNode || !c.Form
 // returns, and the host with the recovery copy.
 func (c Config) Hosts() model.NodeSet { return (c.Homes | c.Former).With(c.Recovery) }
 
-// Holders is the former name of Hosts.
-//
-// Deprecated: Use Hosts.
-func (c Config) Holders() model.NodeSet { return c.Hosts() }
-
 func recovery(cur Config, cmd Command) (Config, error) {
 	switch cmd.Kind {
 	case KindAddRecovery:

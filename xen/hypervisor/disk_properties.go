@@ -20,15 +20,6 @@ type DiskReporter interface {
 	DiskProperties() (map[string]DiskProperties, error)
 }
 
-// CacheBypasser is a Domain whose emulated disks may be cached by the host.
-//
-// Deprecated: O_DIRECT fails the DMA of emulated disks. The daemon uses DiskRedirector.
-type CacheBypasser interface {
-	// BypassHostCache makes each write of the guest reach its block device before it completes. It writes back what is cached,
-	// and may be repeated.
-	BypassHostCache() error
-}
-
 // EmulatedDisk is a writable disk that a device model emulates.
 type EmulatedDisk struct {
 	// Name is what the guest's configuration calls it, such as xvda.

@@ -36,7 +36,6 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/internal/base/nonblock"
-	"holdfast/xen/turns"
 )
 
 // What a connection is for, negotiated by ALPN. An incompatible change gets a new number, and a release keeps speaking
@@ -83,8 +82,6 @@ type Config struct {
 	// Message takes a received message, and owns its data. While it waits the connection is not read. alone says that
 	// no other has arrived behind it.
 	Message func(link model.Link, m *model.Message, alone bool)
-	// Deprecated: Readers is ignored.
-	Readers *turns.Group
 	// Stream takes a connection that a member opened, and closes it.
 	Stream func(from model.NodeID, conn net.Conn)
 	// Recovery takes a connection from DialRecovery, and closes it; nil: such connections are closed at once.

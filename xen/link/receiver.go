@@ -54,8 +54,3 @@ func (n *Net) take(link model.Link, from model.NodeID, in coding) {
 		n.cfg.Message(link, m, in.drained())
 	}
 }
-
-// Await returns at once.
-//
-// Deprecated: acknowledgements reach Config.Message without the sender's help.
-func (n *Net) Await(done func() bool) {}

@@ -114,11 +114,6 @@ const (
 	InDriverDomain = "is served by a driver domain, and Holdfast works on devices in dom0. Remove its backend"
 )
 
-// OnOpenVSwitch is the phrase of releases that refused such a NIC.
-//
-// Deprecated: nothing returns it.
-const OnOpenVSwitch = "is on Open vSwitch, which Holdfast does not support yet. Use a Linux bridge, with vlan= for VLANs"
-
 // Unsupported returns one of the phrases for what Holdfast cannot protect if the NIC's options say so, or nothing.
 func (n NIC) Unsupported() string {
 	switch {

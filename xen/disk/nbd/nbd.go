@@ -19,7 +19,6 @@ import (
 
 	"holdfast/xen/buffer"
 	"holdfast/xen/internal/base/nonblock"
-	"holdfast/xen/turns"
 )
 
 const (
@@ -67,8 +66,6 @@ type Export struct {
 	Handle func(r *Request, alone bool)
 	// Room bounds the requests under way, of all connections together.
 	Room *Room
-	// Deprecated: Readers is ignored.
-	Readers *turns.Group
 
 	grown atomic.Int64 // the size by now, if Grow was called
 }
