@@ -39,9 +39,6 @@ type Config struct {
 	Voters int
 	// Seed seeds the jitter of election timers; see control.Config.
 	Seed uint64
-	// Protocol is the newest version of the protocol that this member speaks; 0 means model.NewestProtocol().
-	// A lower one keeps a member understandable for what is about to be set back to an older version.
-	Protocol uint8
 	// Schema reads the runner's documents, so that the log can keep names and devices unique. Every member of a pool is given the
 	// same one. With nil, documents reserve nothing.
 	Schema pool.Schema `json:"-"`
@@ -139,8 +136,6 @@ func (c *Config) Validate() error {
 		return fmt.Errorf("%w: ID %d is neither in Hosts %v nor in Witnesses %v", ErrConfig, c.ID, c.Hosts, c.Witnesses)
 	case c.Hosts&c.Witnesses != 0:
 		return fmt.Errorf("%w: %v are both in Hosts and in Witnesses", ErrConfig, c.Hosts&c.Witnesses)
-	case c.Protocol > model.NewestProtocol():
-		return fmt.Errorf("%w: Protocol is %d; this version speaks up to %d", ErrConfig, c.Protocol, model.NewestProtocol())
 	case t.Heartbeat <= 0 || t.SuspectAfter < 2*t.Heartbeat:
 		return fmt.Errorf("%w: SuspectAfter is %v, want at least twice Heartbeat (%v), which must be positive", ErrConfig, t.SuspectAfter, t.Heartbeat)
 	case t.PromoteWait < 0 || t.ColdStartAfter < 0:

@@ -62,7 +62,6 @@ func (n *Node) stepForwarded(c *forwardedCommand) (lifecycle.State, obstacle) {
 func (n *Node) forwardWhenReady(c *forwardedCommand) (lifecycle.State, obstacle) {
 	to, reason := n.destination(&c.order)
 	p := &n.peers[to&model.MaxNode]
-	choosesMethod := c.order.Move != model.MoveDefault
 	switch {
 	case reason != none && n.informed():
 		return lifecycle.Finished, reason
@@ -72,8 +71,6 @@ func (n *Node) forwardWhenReady(c *forwardedCommand) (lifecycle.State, obstacle)
 		return n.dispatch(&c.order, n.newOperation(c.caller, c.Deadline))
 	case p.id == model.NoNode || p.suspected || p.incarnation == 0:
 		c.blockedBy = noAnswer
-	case p.protocol < model.Protocol3, choosesMethod && p.protocol < model.Protocol9:
-		c.blockedBy = obstacle{Code: model.CodeOldMember, Why: "the host that must carry it out runs an older version; upgrade it first, or run the command there"}
 	case !c.Expired(n.now):
 		n.lastForwarded++
 		c.target, c.incarnation, c.number = to, p.incarnation, n.lastForwarded

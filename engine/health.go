@@ -38,7 +38,7 @@ func (n *Node) ruleOf(part pool.Part) model.Repair {
 // asked for until it is decided. It reports whether the log was asked, or has not to be.
 func (n *Node) fault(part pool.Part) bool {
 	cmd, rule := n.about(pool.KindFault, part), n.ruleOf(part)
-	if rule == (model.Repair{}) || planted.On(planted.FaultsUncounted) || n.tooOld(cmd.Format()) != "" {
+	if rule == (model.Repair{}) || planted.On(planted.FaultsUncounted) {
 		return true
 	}
 	if rule.Mode == model.RepairNever {
@@ -114,9 +114,7 @@ func (n *Node) faulted(cmd *pool.Command) {
 	if n.tooOften(t) && n.log.Leading() && !n.pool.Retired(part) {
 		out := n.about(pool.KindRetire, part)
 		out.Expect = model.Gen(n.pool.Health(part).Faults)
-		if n.tooOld(out.Format()) == "" {
-			n.propose(&out)
-		}
+		n.propose(&out)
 	}
 }
 

@@ -20,7 +20,7 @@ func (h host) Session() uint64     { return h.nextSession() }
 func (h host) Peer(id model.NodeID) vm.Peer {
 	p := &h.peers[id]
 	nic := p.nic && !h.avoidRoutes.Has(id)
-	return vm.Peer{Life: p.incarnation, Silent: p.suspected, Since: p.since, NIC: nic, Protocol: p.protocol, NoTunnel: h.noTunnel.Has(id)}
+	return vm.Peer{Life: p.incarnation, Silent: p.suspected, Since: p.since, NIC: nic, Member: p.id != model.NoNode, NoTunnel: h.noTunnel.Has(id)}
 }
 
 func (h host) Vouched(id model.NodeID) bool    { return h.vouched(id) }
@@ -31,7 +31,6 @@ func (h host) Dazed() bool                     { return h.now < h.dazed }
 func (h host) NIC() bool                       { return h.nicUsable() }
 
 func (h host) Members() pool.Members              { return h.pool.Members() }
-func (h host) TooOld(format uint8) string         { return h.tooOld(format) }
 func (h host) Retired(part pool.Part) bool        { return h.pool.Retired(part) }
 func (h host) OutOfService(part pool.Part) bool   { return h.outOfService(part) }
 func (h host) Fault(part pool.Part)               { h.fault(part) }
@@ -71,15 +70,6 @@ func (h host) LiveMoves() (count int) {
 		}
 	}
 	return count
-}
-
-var _ vm.VersionWatcher = host{}
-
-func (h host) VersionUnknown() bool {
-	return slices.ContainsFunc(h.others, func(id model.NodeID) bool {
-		p := &h.peers[id]
-		return p.incarnation != 0 && p.beat == 0 && (!p.suspected || h.mayReturn(p, model.Protocol9))
-	})
 }
 
 func (h host) Propose(cmd *pool.Command) {

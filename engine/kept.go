@@ -31,19 +31,6 @@ func (n *Node) AwaitsComparison(id model.VMID) bool {
 // keepsCopy reports whether this host has a copy of a VM that is out of use, and that an operator may start or discard.
 func (n *Node) keepsCopy(t *tenant) bool { return t.Diverged().Has(n.cfg.ID) || t.KeepsOld() }
 
-// CanRetain reports whether Order.Retain has its effect. A member whose version is not known prevents that if the log records versions,
-// because only an earlier release joins without saying its own.
-func (n *Node) CanRetain() bool {
-	for _, id := range n.others {
-		version := n.knownProtocol(id)
-		recorded := n.cfg.Schema != nil && n.pool.Members().All().Has(id)
-		if version < model.Protocol12 && (version != 0 || recorded) {
-			return false
-		}
-	}
-	return n.tooOld(model.Protocol12) == ""
-}
-
 // eraseDiscarded has the runner delete a copy that an operator has given up, unless a resync is to overwrite it.
 func (n *Node) eraseDiscarded(t *tenant) {
 	if cfg := t.Config(); !cfg.Hosts().Has(n.cfg.ID) {

@@ -61,36 +61,22 @@ func TestOvertakenHeartbeat(t *testing.T) {
 	}
 }
 
-// TestVersionIsHeardAtOnce: whatever comes first from a member tells its version; what is not a heartbeat and says none, as
-// of members of an earlier build, tells nothing.
-func TestVersionIsHeardAtOnce(t *testing.T) {
+func TestMemberBeforeThePreviousReleaseIsRefused(t *testing.T) {
 	n := testNode(t, 1)
-	for _, c := range []struct {
-		message model.Message
-		known   uint8
-	}{
-		{model.Message{Kind: model.MsgReport}, model.Protocol1},
-		{model.Message{Kind: model.MsgReport, Version: model.Protocol2}, model.Protocol2},
-		{model.Message{Kind: model.MsgReport}, model.Protocol2},
-		{model.Message{Kind: model.MsgHeartbeat}, model.Protocol1},
-	} {
-		c.message.From, c.message.To, c.message.Incarnation = 2, 1, 5
-		n.receive(&model.Event{Kind: model.EventMessage, Message: c.message})
-		require.Equal(t, c.known, n.peers[2].protocol)
+	heartbeat := func(incarnation uint64, version uint8) Sight {
+		m := model.Message{Kind: model.MsgHeartbeat, From: 2, To: 1, Incarnation: incarnation, Seq: 1, Version: version}
+		n.receive(&model.Event{Kind: model.EventMessage, Message: m})
+		return n.Others()[0]
 	}
-}
+	require.Equal(t, model.OldestProtocol, n.Others()[0].Protocol, "it has not been heard")
 
-// TestUnknownVersionOfADeadMemberBlocksNothing: a member whose last message was relayed has never said which version it runs.
-func TestUnknownVersionOfADeadMemberBlocksNothing(t *testing.T) {
-	n := testNode(t, 1)
-	p := &n.peers[2]
-	require.True(t, n.inLife(p, 5))
-	require.NotEmpty(t, n.tooOld(model.Protocol8), "it may be old, and is about to be heard")
-	p.suspected = true
-	require.Empty(t, n.tooOld(model.Protocol8))
+	sight := heartbeat(5, model.OldestProtocol-1)
+	require.False(t, sight.Heard)
+	require.Equal(t, model.OldestProtocol-1, sight.Protocol)
+	require.False(t, n.inLife(&n.peers[2], 5), "a message that another member passes on")
+	require.Zero(t, n.peers[2].incarnation)
 
-	n.receive(&model.Event{Kind: model.EventMessage, Message: model.Message{
-		Kind: model.MsgHeartbeat, From: 2, To: 1, Incarnation: 5, Seq: 1, Version: model.Protocol7}})
-	p.suspected = true
-	require.NotEmpty(t, n.tooOld(model.Protocol8), "it is old, and may only be rebooting")
+	heartbeat(6, model.OldestProtocol)
+	require.EqualValues(t, 6, n.peers[2].incarnation, "it was upgraded")
+	require.Equal(t, model.OldestProtocol, heartbeat(5, model.OldestProtocol-1).Protocol, "a late message of its earlier daemon")
 }

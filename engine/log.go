@@ -1,8 +1,6 @@
 package engine
 
 import (
-	"fmt"
-
 	"holdfast/engine/model"
 	"holdfast/engine/planted"
 	"holdfast/engine/pool"
@@ -47,7 +45,7 @@ func (n *Node) greetLeader() {
 }
 
 func (n *Node) apply(index uint64, data []byte) {
-	cmd, err := n.read(data)
+	cmd, err := pool.Decode(data)
 	if err != nil {
 		n.outgrow(err)
 	}
@@ -87,15 +85,6 @@ func (n *Node) apply(index uint64, data []byte) {
 	}
 }
 
-// read decodes an entry of the log, which may come from a newer version.
-func (n *Node) read(data []byte) (pool.Command, error) {
-	cmd, err := pool.Decode(data)
-	if err == nil && cmd.Format() > n.cfg.Protocol {
-		err = fmt.Errorf("%w: %v is of protocol %d", pool.ErrCommand, cmd.Kind, cmd.Format())
-	}
-	return cmd, err
-}
-
 // snapshot encodes the pool's state, unless it lacks something that could not be read.
 func (n *Node) snapshot() []byte {
 	if n.outgrown != nil {
@@ -109,10 +98,7 @@ func (n *Node) restore(snapshot []byte) {
 	state := newPool(&n.cfg)
 	if snapshot != nil {
 		var err error
-		if state, err = n.pool.Decode(snapshot); err == nil && snapshot[0] > n.cfg.Protocol {
-			err = fmt.Errorf("%w: it is of protocol %d", pool.ErrSnapshot, snapshot[0])
-		}
-		if err != nil {
+		if state, err = n.pool.Decode(snapshot); err != nil {
 			n.outgrow(err)
 			return
 		}

@@ -137,7 +137,7 @@ func (n *Node) waitsFor(c *logCommand) obstacle {
 		return noMember
 	case !n.decidable():
 		return noMajority
-	case slices.ContainsFunc(earlier, c.conflictsWith), n.awaitsVersions(c):
+	case slices.ContainsFunc(earlier, c.conflictsWith):
 		return obstacle{Code: model.CodeBusy, Why: "an earlier operation on the VM is pending; try again"}
 	case cmd.Kind == pool.KindLevel, growsRunningVM:
 		// Both may leave this host with the only copy in sync. A command that the log would refuse need not wait for that.
@@ -170,7 +170,7 @@ func (n *Node) readyToBeAlone(c *logCommand) obstacle {
 	return none
 }
 
-// buildProposal completes a command from the pool's current state, in a format that the members can read.
+// buildProposal completes a command from the pool's current state.
 func (n *Node) buildProposal(c *logCommand) (pool.Command, obstacle) {
 	cmd, cfg := c.cmd, n.pool.VM(c.cmd.VM)
 	if c.needsPlacement() {
@@ -182,20 +182,15 @@ func (n *Node) buildProposal(c *logCommand) (pool.Command, obstacle) {
 		cmd.Expect = cfg.Gen // the operator wants the result, whatever has happened to the VM meanwhile
 	}
 	if cmd.Kind == pool.KindLevel {
-		cmd.KeepCopy = cfg.CanKeepCopy(cmd.Level) && n.allSpeak(model.Protocol7)
+		cmd.KeepCopy = cfg.CanKeepCopy(cmd.Level)
 	}
-	// A command that is in effect already does without the newer format: the log refuses it, and it counts as done.
-	if reason := n.relax(&cmd); reason != none && !n.inEffect(&cmd) {
-		return cmd, reason
-	}
-	if reason := n.makeExclusive(&cmd); reason != none {
-		return cmd, reason
-	}
+	cmd.Relaxed = n.pool.NeedsRelaxed(&cmd)
+	// The log then refuses the command if a name or device that it acquires belongs to another VM by that time.
+	cmd.Exclusive = len(n.pool.Acquired(&cmd)) > 0
 	n.lastProposed++
-	usesFormat3 := max(cmd.Format(), n.pool.Format()) >= model.Protocol3
 	if cmd.Kind.Numbered() {
 		cmd.Expect = model.Gen(n.lastProposed)
-	} else if usesFormat3 && n.tooOld(model.Protocol3) == "" { // a sequence number alone is no reason to raise the log's format
+	} else {
 		cmd.Order = n.lastProposed
 	}
 	return cmd, none
@@ -218,26 +213,4 @@ func (n *Node) chooseHomes(cmd *pool.Command) obstacle {
 	}
 	cmd.Node, cmd.Homes = primary, model.Nodes(primary, second)
 	return none
-}
-
-// relax marks a command that needs the relaxed rules of format 8, or returns why the pool cannot use them yet.
-func (n *Node) relax(cmd *pool.Command) obstacle {
-	needed := n.pool.NeedsRelaxed(cmd)
-	why := n.tooOld(model.Protocol8)
-	cmd.Relaxed = needed && why == ""
-	if needed && why != "" {
-		return obstacle{Code: model.CodeOldMember, Why: why}
-	}
-	return none
-}
-
-// allSpeak reports whether every member spoke a protocol when it was last heard. Unlike tooOld it counts absent members, because a
-// command that also works in an older format must not lock them out.
-func (n *Node) allSpeak(protocol uint8) bool {
-	for rest := n.pool.Members().All().Without(n.cfg.ID); !rest.Empty(); rest = rest.Without(rest.First()) {
-		if n.peers[rest.First()].protocol < protocol {
-			return false
-		}
-	}
-	return n.tooOld(protocol) == ""
 }

@@ -84,7 +84,7 @@ func (n *Node) introduce(all model.NodeSet) {
 			continue
 		}
 		p := &n.peers[id]
-		*p = peer{id: id, present: 1 << model.LinkManagement, protocol: model.Protocol1}
+		*p = peer{id: id, present: 1 << model.LinkManagement, protocol: model.OldestProtocol}
 		if !n.votesOnly(id) && !n.votesOnly(n.cfg.ID) {
 			p.present |= 1<<model.LinkA1 | 1<<model.LinkA2
 		}
@@ -196,17 +196,12 @@ func (n *Node) maintained() {
 	}
 }
 
-// tellRemote tells the log which hosts only keep recovery copies, or wait for a fail-back, so that they do not lead it. A member of
-// an earlier release would hold on to such a leader, and those who tried to replace it would delay their own proposals.
+// tellRemote tells the log which hosts only keep recovery copies, or wait for a fail-back, so that they do not lead it.
 func (n *Node) tellRemote() {
 	var homes, hosts model.NodeSet
 	vms := n.pool.VMs()
 	for i := range vms {
 		homes, hosts = homes|vms[i].Homes, hosts|vms[i].Hosts()
 	}
-	remote := hosts &^ homes
-	if !remote.Empty() && n.tooOld(model.Protocol8) != "" {
-		remote = 0
-	}
-	n.log.SetRemote(remote, homes)
+	n.log.SetRemote(hosts&^homes, homes)
 }

@@ -1,27 +1,18 @@
 package engine_test
 
 import (
-	"fmt"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
-	"holdfast/engine"
 	"holdfast/engine/model"
 )
 
-// movablePool returns haPool's pool, whose guest can move live to hosts. The member old, if any, speaks protocol 8.
-func movablePool(t *testing.T, old model.NodeID, hosts model.NodeSet) *runner {
-	r := newRunner(t, 3, func(c *engine.Config) {
-		if c.ID == old {
-			c.Protocol = model.Protocol8
-		}
-	})
-	r.run(time.Second)
-	r.create(model.LevelHA, 1, false)
-	r.run(3 * time.Second)
+// movablePool returns haPool's pool, whose guest can move live to hosts.
+func movablePool(t *testing.T, hosts model.NodeSet) *runner {
+	r := haPool(t)
 	r.step(1, &model.Event{Kind: model.EventMovable, VM: 1, Hosts: hosts})
 	r.trace = nil
 	return r
@@ -31,35 +22,9 @@ func migrate(r *runner, at model.NodeID, how model.Move) {
 	r.step(at, &model.Event{Kind: model.EventOperator, Order: model.Order{Kind: model.OrderMigrate, ID: 1, VM: 1, Move: how}})
 }
 
-// TestMoveBesideOlderMember: a member of protocol 8 could not read the promotion, so the guest is shut down.
-func TestMoveBesideOlderMember(t *testing.T) {
-	for old := model.NodeID(2); old <= 3; old++ {
-		t.Run(fmt.Sprint("member ", old), func(t *testing.T) {
-			r := movablePool(t, old, model.Nodes(2))
-			migrate(r, 1, model.MoveLive)
-			require.Equal(t, 1, traced(r, "notify refused"))
-			migrate(r, 1, model.MoveDefault)
-			r.run(10 * time.Second)
-			require.Equal(t, 1, traced(r, "notify migrating"))
-			require.Equal(t, 1, traced(r, "2: vm=1 start"))
-			require.Zero(t, traced(r, "destroy"))
-			require.Equal(t, r.members[1].node.Pool().VM(1), r.members[old].node.Pool().VM(1))
-		})
-	}
-}
-
-// TestOlderPrimaryGetsNoWayToMove: it would ignore the way, and destroy the guest.
-func TestOlderPrimaryGetsNoWayToMove(t *testing.T) {
-	r := movablePool(t, 1, 0)
-	migrate(r, 3, model.MoveShutdown)
-	r.run(model.OrderPatience + time.Second)
-	require.Equal(t, 1, traced(r, "notify refused"))
-	require.True(t, r.members[1].node.Runs(1))
-}
-
 // TestMoveWaitsForShutdownTime: a guest that ignores the request runs until its time is over, and the order is answered only then.
 func TestMoveWaitsForShutdownTime(t *testing.T) {
-	r := movablePool(t, model.NoNode, 0)
+	r := movablePool(t, 0)
 	migrate(r, 3, model.MoveDefault)
 	r.until(model.EffectShutdown)
 	r.queue = slices.DeleteFunc(r.queue, func(q due) bool { return q.ev.Kind == model.EventDied })
@@ -74,7 +39,7 @@ func TestMoveWaitsForShutdownTime(t *testing.T) {
 
 // TestFailedLiveMovesAreRepeated: an evacuation never falls back to a shutdown, and waits longer after each failure.
 func TestFailedLiveMovesAreRepeated(t *testing.T) {
-	r := movablePool(t, model.NoNode, model.Nodes(2))
+	r := movablePool(t, model.Nodes(2))
 	r.step(3, &model.Event{Kind: model.EventOperator, Order: model.Order{Kind: model.OrderMaintain, Node: 1}})
 	r.all = true
 	var began []model.Time
@@ -100,7 +65,7 @@ func TestFailedLiveMovesAreRepeated(t *testing.T) {
 
 // TestLiveOrderNeverBecomesShutdown: the guest loses its ability to move live while its memory is copied.
 func TestLiveOrderNeverBecomesShutdown(t *testing.T) {
-	r := movablePool(t, model.NoNode, model.Nodes(2))
+	r := movablePool(t, model.Nodes(2))
 	migrate(r, 1, model.MoveDefault)
 	require.Equal(t, model.MoveLive, r.members[1].node.Moving(1))
 	r.step(1, &model.Event{Kind: model.EventMovable, VM: 1})
@@ -118,7 +83,7 @@ func addMovable(r *runner, vm model.VMID, hosts model.NodeSet) {
 }
 
 func TestEvacuationCopiesTwoGuestsAtATime(t *testing.T) {
-	r := movablePool(t, model.NoNode, model.Nodes(2))
+	r := movablePool(t, model.Nodes(2))
 	for vm := model.VMID(2); vm <= 5; vm++ {
 		addMovable(r, vm, model.Nodes(2))
 	}
@@ -131,7 +96,7 @@ func TestEvacuationCopiesTwoGuestsAtATime(t *testing.T) {
 
 // TestRuleMovesOnlyLive: of two VMs that are to be apart, the one that can migrate live does. Neither is shut down for the rule.
 func TestRuleMovesOnlyLive(t *testing.T) {
-	r := movablePool(t, model.NoNode, 0)
+	r := movablePool(t, 0)
 	addMovable(r, 2, model.Nodes(2))
 	r.order(1, model.Order{Kind: model.OrderPolicy, Policy: model.Policy{Kind: model.PolicyGroup, Group: 1, Apart: model.ApartPrimaries}})
 	for vm := model.VMID(1); vm <= 2; vm++ {

@@ -83,9 +83,6 @@ func New(cfg Config, records []model.Record) (*Node, error) {
 	if err != nil {
 		return nil, fmt.Errorf("engine: the records of node %d cannot be read; restore them or let the node join anew: %w", cfg.ID, err)
 	}
-	if cfg.Protocol == 0 {
-		cfg.Protocol = model.NewestProtocol()
-	}
 	n := &Node{cfg: cfg, pool: newPool(&cfg), nic: true, wakeAt: model.Never}
 	if n.cfg.Lease == (lease.Config{}) {
 		n.cfg.Lease = lease.Default()
@@ -346,10 +343,7 @@ func (n *Node) route() {
 			continue
 		}
 		m := &e.Message
-		m.From, m.Incarnation, m.Version = n.cfg.ID, n.incarnation, n.cfg.Protocol
-		if m.Kind == model.MsgControl && n.peers[m.To].protocol < model.Protocol2 {
-			m.Subject, m.ID = model.NoNode, 0
-		}
+		m.From, m.Incarnation, m.Version = n.cfg.ID, n.incarnation, model.NewestProtocol()
 		if m.Kind != model.MsgHeartbeat {
 			e.Link = n.peers[m.To].best()
 		}

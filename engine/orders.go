@@ -82,9 +82,6 @@ func (n *Node) dispatch(o *model.Order, op operation) (lifecycle.State, obstacle
 
 // dispatchToLog checks a command that the control log decides, and queues it.
 func (n *Node) dispatchToLog(o *model.Order, c *logCommand) (lifecycle.State, obstacle) {
-	if why := n.tooOld(c.cmd.Format()); why != "" {
-		return lifecycle.Finished, obstacle{Code: model.CodeOldMember, Why: why}
-	}
 	if o.Kind == model.OrderForceStart {
 		c.consentOnly = o.ConsentOnly
 		if !c.consentOnly {
@@ -163,7 +160,7 @@ func (n *Node) command(o *model.Order) pool.Command {
 		}
 	case model.OrderLeave:
 		cmd.Kind, cmd.Override = pool.KindLeave, o.Dismiss
-		cmd.KeepCopy = o.Dismiss || o.Retain && n.CanRetain()
+		cmd.KeepCopy = o.Dismiss || o.Retain
 		if o.Node != model.NoNode && o.Node == n.pool.Members().Witness {
 			cmd.Kind, cmd.Override, cmd.KeepCopy = pool.KindWitness, true, false
 		}
@@ -182,7 +179,7 @@ func (n *Node) command(o *model.Order) pool.Command {
 		cmd.Kind, cmd.Override = pool.KindMaintain, o.Kind == model.OrderResume
 	case model.OrderAddRecovery:
 		cmd.Kind, cmd.TargetMS = pool.KindAddRecovery, uint32(o.Target/time.Millisecond)
-		cmd.KeepCopy = o.Retain && n.CanRetain()
+		cmd.KeepCopy = o.Retain
 		if o.Retain {
 			cmd.Homes = o.Homes
 		}

@@ -43,7 +43,7 @@ func (n *Node) overrideQuorum(cmd pool.Command) obstacle {
 	_, err := n.pool.Check(cmd)
 	reason := vm.Because(err)
 	n.log.Unapplied(func(_ uint64, data []byte) {
-		if _, err := n.read(data); err != nil {
+		if _, err := pool.Decode(data); err != nil {
 			reason = obstacle{Code: model.CodeOldMember, Why: "upgrade this member first, which would have to decide what it cannot read: " + err.Error()}
 		}
 	})
@@ -55,10 +55,8 @@ func (n *Node) overrideQuorum(cmd pool.Command) obstacle {
 	}
 	n.grantStarts()
 	n.noteOverride()
-	// Members of protocol 1 cannot read an era. That no longer matters if the log has other entries that they cannot read.
-	poolAllowsEra := n.tooOld(model.Protocol2) == "" || n.pool.Format() >= model.Protocol2
 	n.log.ForceAlone(n.now, func(era uint64) []byte {
-		if poolAllowsEra && n.cfg.Protocol >= model.Protocol2 && era <= model.MaxEra {
+		if era <= model.MaxEra {
 			cmd.Expect = model.Gen(era)
 		}
 		return cmd.Encode()
@@ -102,7 +100,7 @@ func (n *Node) AfterOverride() (*pool.State, error) {
 	}
 	n.log.Unapplied(func(index uint64, data []byte) {
 		// An entry that cannot be read refuses the override itself.
-		if cmd, err := n.read(data); err == nil {
+		if cmd, err := pool.Decode(data); err == nil {
 			state.Apply(index, cmd)
 		}
 	})

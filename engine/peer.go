@@ -1,7 +1,6 @@
 package engine
 
 import (
-	"fmt"
 	"time"
 
 	"holdfast/engine/model"
@@ -22,7 +21,7 @@ type peer struct {
 	hears       model.NodeSet // members that it does not suspect
 	logWaits    []model.VMID  // the VMs whose effects wait for its system disk
 	probation   bool          // it asked what is remembered of its control log
-	protocol    uint8         // newest protocol that both speak
+	protocol    uint8         // the newest that it speaks
 	gone        bool          // it knows that it left the pool
 	leaving     bool          // its machine is about to be switched off: it is suspected, and still takes part in the log
 	silent      bool          // it left, and is not heard any more
@@ -129,7 +128,7 @@ func (n *Node) heartbeat() {
 		subject := n.others[(i+n.gossip)%len(n.others)]
 		// The first heartbeat that a starting member gets must tell it of a loss, before a peer that knows less ends its probation.
 		mayBeStarting := p.probation || p.suspected || p.incarnation == 0
-		if _, earlierIndex := n.knownFor(p, id); mayBeStarting || earlierIndex != 0 {
+		if _, earlierIndex := n.log.KnownByEra(id); mayBeStarting || earlierIndex != 0 {
 			subject = id
 		}
 		for l := model.LinkA1; l < model.NumLinks; l++ {
@@ -140,21 +139,12 @@ func (n *Node) heartbeat() {
 			n.out.List[len(n.out.List)-1].Link = l
 			m.Links, m.Hears, m.Flags, m.Position, m.ID = heard, hears, n.flags(), position, p.incarnation
 			m.Subject, m.Count = subject, uint32(pace)
-			m.SubjectPosition, m.EarlierIndex = n.knownFor(p, subject)
+			m.SubjectPosition, m.EarlierIndex = n.log.KnownByEra(subject)
 			m.Seq, m.Epoch, m.Session = model.Seq(n.gossip), model.Epoch(p.badLinks()|p.lateLinks()), uint64(badly)
 			m.Gen = model.Gen(n.rate.interval / time.Microsecond)
 			m.Data = n.encodeLogWaits(id)
 		}
 	}
-}
-
-// knownFor returns what to tell a peer about a member's position. Before Protocol10 a peer ignores earlierIndex, and would not learn
-// from the rest that it went back. The protocol of a peer that was never heard is not known.
-func (n *Node) knownFor(p *peer, subject model.NodeID) (position model.Position, earlierIndex uint64) {
-	if subject == p.id && p.incarnation != 0 && p.protocol < model.Protocol10 {
-		return n.log.Known(subject), 0
-	}
-	return n.log.KnownByEra(subject)
 }
 
 // hears returns the members that this node does not suspect, itself included.
@@ -347,28 +337,4 @@ const behindAfter = 3
 // because a silent member may only be slow. One that speaks on another link is not, and a guest waits for its disk meanwhile.
 func (p *peer) behind(w *link) bool {
 	return p.beat >= w.number+model.Seq(behindAfter*max(w.pace, 1))
-}
-
-// tooOld returns which member that is heard could not read a command of the format, or nothing. One that is
-// away now and comes back with an old version finds out by itself, and takes no part.
-func (n *Node) tooOld(format uint8) string {
-	if n.cfg.Protocol < format {
-		return "this member runs an older version; upgrade it first"
-	}
-	if n.pool.Format() >= format { // whoever cannot read it is shut out already
-		return ""
-	}
-	for _, id := range n.others {
-		if p := &n.peers[id]; p.incarnation != 0 && p.protocol < format && (!p.suspected || n.mayReturn(p, format)) {
-			return fmt.Sprintf("member %d runs an older version that cannot read it; upgrade it first", id)
-		}
-	}
-	return ""
-}
-
-// mayReturn reports whether a silent member of an earlier release still keeps a format out of the log. It does for format 8, which
-// members also write unasked, so that a reboot does not shut it out. One that is gone for good must not block its own replacement.
-// One that is known only from a relayed message has not said which version it runs, and counts only while others hear it.
-func (n *Node) mayReturn(p *peer, format uint8) bool {
-	return format >= model.Protocol8 && n.now < p.since.Add(n.cfg.Timing.VoterLostAfter) && (p.beat != 0 || n.vouched(p.id))
 }

@@ -35,7 +35,7 @@ func (n *Node) receiveOrder(m *model.Message) {
 		n.acceptForwarded(m)
 	case r.answered:
 		n.sendAnswer(r)
-	case t != nil && t.MoveBegun() && sender.protocol >= model.Protocol9:
+	case t != nil && t.MoveBegun():
 		// A move can outlast its deadline. This report of progress keeps the sender waiting.
 		n.sendAnswer(r).Flags = model.FlagOn
 	}

@@ -8,11 +8,11 @@ func (n *Node) receive(ev *model.Event) {
 	if p.id == model.NoNode && m.Kind == model.MsgHeartbeat && m.From != n.cfg.ID {
 		n.mention(model.Nodes(m.From)) // somebody who takes this node for a peer
 	}
+	if p.id != model.NoNode && m.Incarnation >= p.incarnation && m.Version != 0 {
+		p.protocol = m.Version
+	}
 	if !n.inLife(p, m.Incarnation) {
 		return
-	}
-	if m.Version != 0 || m.Kind == model.MsgHeartbeat {
-		p.protocol = min(max(m.Version, model.Protocol1), n.cfg.Protocol)
 	}
 	switch m.Kind {
 	case model.MsgHeartbeat:
@@ -38,9 +38,9 @@ func carriesDiskData(kind model.MessageKind) bool {
 	return kind == model.MsgWrite || kind == model.MsgCopy || kind == model.MsgShipWrite || kind == model.MsgShipExtent
 }
 
-// inLife notes in which life a member is; false: it is nobody we know, or the life is over.
+// inLife notes in which life a member is; false: it is nobody we know, it is refused, or the life is over.
 func (n *Node) inLife(p *peer, life uint64) bool {
-	if p.id == model.NoNode || life < p.incarnation {
+	if p.id == model.NoNode || p.outdated() || life < p.incarnation {
 		return false
 	}
 	if life > p.incarnation {
@@ -48,7 +48,7 @@ func (n *Node) inLife(p *peer, life uint64) bool {
 			n.log.Suspect(n.now, p.id) // what it led or promised in its earlier life is over
 			n.logBusy = true
 		}
-		p.incarnation, p.beat, p.eager, p.protocol, p.leaving = life, 0, eagerBeats, model.Protocol1, false // until it is heard itself
+		p.incarnation, p.beat, p.eager, p.leaving = life, 0, eagerBeats, false
 		p.settled, p.silent = 0, false
 		for l := range p.links {
 			p.links[l].number = 0
@@ -58,9 +58,13 @@ func (n *Node) inLife(p *peer, life uint64) bool {
 	return true
 }
 
+// outdated reports whether a member was last heard to run a release before the previous one. Its messages are dropped, so that it counts
+// as failed, which is safe. This release no longer knows what such a member cannot do.
+func (p *peer) outdated() bool { return p.protocol < model.OldestProtocol }
+
 // receiveControl takes a message of the control log, perhaps one that the sender passes on.
 func (n *Node) receiveControl(m *model.Message) {
-	if author := m.Subject; author != model.NoNode && n.cfg.Protocol >= model.Protocol2 && author != n.cfg.ID &&
+	if author := m.Subject; author != model.NoNode && author != n.cfg.ID &&
 		!n.inLife(&n.peers[author&model.MaxNode], m.ID) {
 		return
 	}

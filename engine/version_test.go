@@ -50,13 +50,6 @@ func voteRequest(t *testing.T, from, to model.NodeID, term uint64) []byte {
 	return append([]byte{model.FormatVersion}, data...)
 }
 
-// author returns who wrote a control message.
-func author(t *testing.T, data []byte) model.NodeID {
-	m := &pb.Message{}
-	require.NoError(t, proto.Unmarshal(data[1:], m))
-	return model.NodeID(m.GetFrom())
-}
-
 // answers counts the control messages among the effects.
 func answers(effects []model.Effect) (n int) {
 	for i := range effects {
@@ -84,29 +77,6 @@ func TestMessagePassedOnFromAnEarlierLifeIsDropped(t *testing.T) {
 	require.Zero(t, answers(r.members[1].node.Step(r.now, &arrives)))
 	arrives.Message.ID = r.members[2].life
 	require.NotZero(t, answers(r.members[1].node.Step(r.now, &arrives)))
-}
-
-func TestOldWitnessInANewPool(t *testing.T) {
-	r := protectedPool(t, func(c *engine.Config) {
-		if c.ID == 3 {
-			c.Protocol = model.Protocol1
-		}
-	})
-	r.members[1].cut[2], r.members[2].cut[1] = true, true
-	passed := 0
-	for range 40_000 {
-		for i := range r.queue {
-			if m := &r.queue[i].ev.Message; m.Kind == model.MsgControl && m.From == 3 && author(t, m.Data) != 3 {
-				require.Zero(t, m.Subject, "it says what its version says")
-				passed++
-			}
-		}
-		r.run(linkDelay / 2)
-	}
-	require.NotZero(t, passed, "it passes on all the same")
-	r.members[1].cut[2], r.members[2].cut[1] = false, false
-	r.run(5 * time.Second)
-	require.Equal(t, model.Nodes(1, 2), r.members[1].node.Pool().VM(1).InSync)
 }
 
 // TestOverrideWhereADecisionCannotBeRead: an override would decide what is in the member's log. It must not decide what it cannot read:
@@ -205,132 +175,46 @@ func recorded(t *testing.T, path string) map[int][]model.Record {
 	return records
 }
 
-// TestStateOfTheFirstVersion starts members from what the first version persisted: all in this version, and
-// each of them still in the first.
+// startedFrom returns a pool that has run for a while, from what its members persisted in an earlier version.
+func startedFrom(t *testing.T, file string) *runner {
+	records := recorded(t, filepath.Join("testdata", file))
+	require.Len(t, records, 3)
+	r := &runner{t: t, life: 1000, members: make([]*testMember, 4), hosts: model.Nodes(1, 2), witnesses: model.Nodes(3)}
+	for id := 1; id <= 3; id++ {
+		r.members[id] = newTestMember()
+		r.members[id].records = records[id]
+	}
+	for id := 1; id <= 3; id++ {
+		r.start(model.NodeID(id))
+	}
+	r.run(20 * time.Second)
+	return r
+}
+
 func TestStateOfTheFirstVersion(t *testing.T) {
-	for old := model.NodeID(0); old <= 3; old++ {
-		t.Run(fmt.Sprintf("member %d is old", old), func(t *testing.T) {
-			records := recorded(t, filepath.Join("testdata", "records-protocol1"))
-			require.Len(t, records, 3)
-			r := &runner{t: t, life: 1000, members: make([]*testMember, 4), hosts: model.Nodes(1, 2), witnesses: model.Nodes(3), configure: func(c *engine.Config) {
-				if c.ID == old {
-					c.Protocol = model.Protocol1
-				}
-			}}
-			for id := 1; id <= 3; id++ {
-				r.members[id] = newTestMember()
-				r.members[id].records = records[id]
-			}
-			for id := 1; id <= 3; id++ {
-				r.start(model.NodeID(id))
-			}
-			r.run(20 * time.Second)
-			for id := 1; id <= 3; id++ {
-				c := r.members[id].node.Pool().VM(1)
-				require.Greater(t, c.Gen, model.Gen(6))
-				require.Equal(t, model.NodeID(1), c.Primary, "the only copy in sync is the truth")
-				require.Equal(t, model.Nodes(1, 2), c.InSync)
-			}
-			require.NotContains(t, strings.Join(r.trace, "\n"), "outgrown")
-		})
+	r := startedFrom(t, "records-protocol1")
+	for id := 1; id <= 3; id++ {
+		c := r.members[id].node.Pool().VM(1)
+		require.Greater(t, c.Gen, model.Gen(6))
+		require.Equal(t, model.NodeID(1), c.Primary, "the only copy in sync is the truth")
+		require.Equal(t, model.Nodes(1, 2), c.InSync)
 	}
+	require.NotContains(t, strings.Join(r.trace, "\n"), "outgrown")
 }
 
-// TestStateOfTheSecondVersion starts members from what the second version persisted: all in this version, and each of them still in the
-// second. As long as nothing new is used they understand each other.
 func TestStateOfTheSecondVersion(t *testing.T) {
-	for old := model.NodeID(0); old <= 3; old++ {
-		t.Run(fmt.Sprintf("member %d is old", old), func(t *testing.T) {
-			r := &runner{t: t, life: 1000, members: make([]*testMember, 4), hosts: model.Nodes(1, 2), witnesses: model.Nodes(3), configure: func(c *engine.Config) {
-				if c.ID == old {
-					c.Protocol = model.Protocol2
-				}
-			}}
-			records := recorded(t, filepath.Join("testdata", "records-protocol2"))
-			for id := 1; id <= 3; id++ {
-				r.members[id] = newTestMember()
-				r.members[id].records = records[id]
-			}
-			for id := 1; id <= 3; id++ {
-				r.start(model.NodeID(id))
-			}
-			r.run(20 * time.Second)
-			r.order(1, model.Order{Kind: model.OrderMaintain, Node: 2, ID: 7})
-			r.order(3, model.Order{Kind: model.OrderDocument, Data: "text", ID: 8})
-			r.run(5 * time.Second)
-			for id := 1; id <= 3; id++ {
-				state := r.members[id].node.Pool()
-				require.Equal(t, model.LevelHA, state.VM(1).Level)
-				require.Equal(t, model.NodeID(1), state.VM(1).Primary)
-				require.EqualValues(t, 1024, state.Rules().VM(1).Memory)
-				require.Equal(t, old == 0, state.Document(model.DocumentKey{}).Revision != 0)
-			}
-			trace := strings.Join(r.trace, "\n")
-			require.NotContains(t, trace, "outgrown")
-			require.Contains(t, trace, "notify done node=2 order=7")
-			require.Equal(t, old != 0, strings.Contains(trace, "notify refused order=8 old-member"))
-		})
+	r := startedFrom(t, "records-protocol2")
+	r.order(1, model.Order{Kind: model.OrderMaintain, Node: 2, ID: 7})
+	r.order(3, model.Order{Kind: model.OrderDocument, Data: "text", ID: 8})
+	r.run(5 * time.Second)
+	for id := 1; id <= 3; id++ {
+		state := r.members[id].node.Pool()
+		require.Equal(t, model.LevelHA, state.VM(1).Level)
+		require.Equal(t, model.NodeID(1), state.VM(1).Primary)
+		require.EqualValues(t, 1024, state.Rules().VM(1).Memory)
+		require.NotZero(t, state.Document(model.DocumentKey{}).Revision)
 	}
-}
-
-// TestSharedStorageNeedsEveryMember: a member of the first version cannot read that a VM is on shared storage. So no
-// such VM is made while one is heard. A member that was away meanwhile takes no part when it comes back.
-func TestSharedStorageNeedsEveryMember(t *testing.T) {
-	create := model.Order{Kind: model.OrderCreate, VM: 1, Level: model.LevelRestart, Node: 1, Homes: model.Nodes(1, 2), Shared: true}
-	old := model.NodeID(3)
-	r := newRunner(t, 3, func(c *engine.Config) {
-		if c.ID == old {
-			c.Protocol = model.Protocol1
-		}
-	})
-	r.run(time.Second)
-	r.order(1, create)
-	r.run(time.Second)
-	require.Contains(t, strings.Join(r.trace, "\n"), "member 3 runs an older version")
-	require.Zero(t, r.members[1].node.Pool().VM(1).Gen)
-
-	r.kill(3, true)
-	r.run(2 * time.Second)
-	r.order(1, create)
-	r.run(2 * time.Second)
-	require.True(t, r.members[1].node.Pool().VM(1).Shared)
-	r.start(3)
-	r.run(2 * time.Second)
-	require.Contains(t, strings.Join(r.trace, "\n"), "notify outgrown node=3")
-}
-
-// TestOverrideAndTheFirstVersion: a member of the first version cannot read that an era begins. While one is heard an
-// override begins none; else it does, whoever else is dead.
-func TestOverrideAndTheFirstVersion(t *testing.T) {
-	for name, c := range map[string]struct {
-		protocol uint8 // of the witness
-		heard    bool
-		era      bool
-	}{
-		"all are new":            {model.Protocol2, true, true},
-		"the witness is old":     {model.Protocol1, true, false},
-		"it is old, and is away": {model.Protocol1, false, true},
-	} {
-		t.Run(name, func(t *testing.T) {
-			r := protectedPool(t, func(config *engine.Config) {
-				if config.ID == 3 {
-					config.Protocol = c.protocol
-				}
-			})
-			r.kill(1, true)
-			if !c.heard {
-				r.kill(3, true)
-			}
-			r.run(2 * time.Second)
-			before := r.members[2].node.Pool().VM(1).Gen
-			r.order(2, model.Order{Kind: model.OrderDeclareDead, Node: 1})
-			r.run(2 * time.Second)
-			after := r.members[2].node.Pool().VM(1)
-			require.Equal(t, model.NodeID(2), after.Primary)
-			require.GreaterOrEqual(t, after.Gen, before)
-			require.Equal(t, c.era, after.Gen.Era() != 0)
-			require.Len(t, r.members[2].node.Pool().Overrides(), 1)
-			require.NotContains(t, strings.Join(r.trace, "\n"), "outgrown")
-		})
-	}
+	trace := strings.Join(r.trace, "\n")
+	require.NotContains(t, trace, "outgrown")
+	require.Contains(t, trace, "notify done node=2 order=7")
 }

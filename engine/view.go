@@ -15,7 +15,7 @@ type Sight struct {
 	Heard bool
 	// Links are the networks that lead to it, Up those that work both ways; one bit each, 1<<model.LinkA1 the first.
 	Links, Up uint8
-	// Protocol is the newest version that both speak; 0: it has not said so.
+	// Protocol is the newest version that it speaks. Below model.OldestProtocol it is refused, and never Heard.
 	Protocol uint8
 	// NIC: its own way to the guests' network works.
 	NIC bool
@@ -163,10 +163,7 @@ func (n *Node) judge(o *model.Order) obstacle {
 	case changesVM(cmd.Kind) || cmd.Kind == pool.KindForget:
 		cmd.Expect = gen
 	}
-	if in = n.relax(&cmd); in != (obstacle{}) {
-		return in
-	}
-	cmd.Exclusive = true
+	cmd.Relaxed, cmd.Exclusive = n.pool.NeedsRelaxed(&cmd), true
 	_, err := n.pool.Check(cmd)
 	return vm.Because(err)
 }

@@ -2,11 +2,9 @@ package scenarios
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"holdfast/engine/model"
-	"holdfast/faults"
 	"holdfast/reports"
 	"holdfast/scenarios/script"
 	"holdfast/sim"
@@ -30,8 +28,7 @@ func (w *simulation) Start(vms []sim.VM) error {
 	opt := sim.Options{
 		Seed: w.opt.Seed, Witness: s.Witness.Name, VMs: vms, Voters: s.Voters, Bandwidth: s.Bandwidth, Timing: Timing(s), Policies: policies(s), SyncTime: w.opt.SyncTime,
 	}
-	older := func(a script.Action) bool { return a.Fault.Kind == faults.OldDaemon } // which could not read documents
-	opt.Documents = w.opt.Seed%2 == 0 && !slices.ContainsFunc(s.Actions, older)
+	opt.Documents = w.opt.Seed%2 == 0
 	for _, h := range s.Hosts {
 		opt.Hosts = append(opt.Hosts, h.Name)
 		if h.Spare {

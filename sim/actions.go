@@ -121,8 +121,8 @@ func (w *World) KillDaemon(id model.NodeID, restart time.Duration) {
 	w.startDaemon(m, restart)
 }
 
-// OldDaemon replaces the daemon of a member by the previous version, which speaks the previous protocol, or
-// that by the present one. It is down for so long.
+// OldDaemon replaces the daemon of a member by the previous release, or that by the present one. It is down for so long. The two speak the
+// same protocol, so they differ in nothing here. Package compat runs the real one.
 func (w *World) OldDaemon(id model.NodeID, old bool, down time.Duration) {
 	if m := w.nodes[id]; m.old != old {
 		m.old = old

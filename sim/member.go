@@ -56,8 +56,7 @@ type member struct {
 	life   uint64       // of the daemon; those of two members may be the same
 	began  model.Time   // when that life did
 	wakeID uint64       // the newest EffectWake
-	old    bool         // the next daemon is of the first version
-	first  bool         // this one is
+	old    bool         // its daemon stands for the previous release
 	wakeAt model.Time   // what it asked for, on the member's clock
 
 	queue   runner.Queue  // of this life's effects
@@ -153,11 +152,7 @@ func (m *member) begin() {
 		w.startDaemon(m, daemonRetry)
 		return
 	}
-	config := w.opt.engineConfig(m.id)
-	if m.first = m.old; m.first {
-		config.Protocol, w.monitor.mixed = model.Protocol1, true
-	}
-	node, err := engine.New(config, m.store.Records(nil))
+	node, err := engine.New(w.opt.engineConfig(m.id), m.store.Records(nil))
 	if err != nil {
 		w.violation("crash", 0, fmt.Sprintf("the daemon of %s cannot start: %v", m.name, err))
 		return
@@ -195,7 +190,7 @@ func (m *member) begin() {
 	if !m.nic {
 		m.tell(&model.Event{Kind: model.EventNIC})
 	}
-	if lease := w.opt.Timing.OutputLease; lease > 0 && !m.old {
+	if lease := w.opt.Timing.OutputLease; lease > 0 {
 		m.tell(&model.Event{Kind: model.EventOutputLease, Duration: lease})
 	}
 	w.orderVMs(m)

@@ -29,7 +29,6 @@ type monitor struct {
 	seen       []uint64
 	service    []service // by member
 	void       bool      // an operator let a member decide alone: what was decided without it is void
-	mixed      bool      // a daemon of the first version has run
 	statements statements
 	orders     []given
 	violations []Violation

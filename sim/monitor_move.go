@@ -61,7 +61,7 @@ func (o *monitor) shuttingDown(p *place, forMove bool) {
 	ordered := slices.ContainsFunc(o.orders, func(g given) bool {
 		return g.order.VM == p.vm.id && (g.order.Move == model.MoveShutdown || g.order.Kind == model.OrderFailBack)
 	})
-	if p.vm.spec.Moves == model.MoveLive && !ordered && !cfg.Shared && !o.mixed {
+	if p.vm.spec.Moves == model.MoveLive && !ordered && !cfg.Shared {
 		o.breaks("R13", p, "the guest of generation %v is shut down for a move that could be live", p.inst.gen)
 	}
 }

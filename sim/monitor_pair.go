@@ -82,14 +82,6 @@ func (o *monitor) endsEpoch(p *place, msg *model.Message, taken model.Time) {
 	}
 }
 
-// received checks that a daemon of the first version gets no overlapping checkpoint in a session that it follows. It would refuse it,
-// and the VM would lose its protection.
-func (o *monitor) received(p *place, msg *model.Message) {
-	if p.m.first && msg.Flags.Has(model.FlagOn) {
-		o.breaks("R9", p, "gets checkpoint %d before it has acknowledged the one before, which its version does not support", msg.Epoch)
-	}
-}
-
 // acknowledged checks that a secondary holds what it acknowledges.
 func (o *monitor) acknowledged(p *place, msg *model.Message) {
 	v := &o.vms[msg.VM]

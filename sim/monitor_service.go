@@ -74,7 +74,7 @@ func (m *member) disturb() { m.disturbed = m.w.now }
 
 // steady reports whether a member has run undisturbed, by a clock that is right, since before t.
 func (m *member) steady(t model.Time) bool {
-	return m.running() && m.disturbed < t && m.slow == 1 && m.clock.drift == 0 && !m.clock.stopped && !m.old
+	return m.running() && m.disturbed < t && m.slow == 1 && m.clock.drift == 0 && !m.clock.stopped
 }
 
 // uses checks what a member uses that knows of something out of service. What it learns in this very step may come after it began to use

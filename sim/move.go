@@ -8,7 +8,7 @@ func (p *place) tellInstance() {
 }
 
 // graceful reports whether the daemon here moves the guest without destroying it.
-func (p *place) graceful() bool { return p.vm.spec.Moves != model.MoveDefault && !p.m.first }
+func (p *place) graceful() bool { return p.vm.spec.Moves != model.MoveDefault }
 
 // tellMovable tells the engine where the guest can move live.
 func (p *place) tellMovable() {

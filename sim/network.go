@@ -44,9 +44,6 @@ func (m *member) send(e *model.Effect) {
 	if msg.Kind == model.MsgCheckpoint && m.vms[msg.VM].streams(e) {
 		return // it follows when the rest is there
 	}
-	if m.first {
-		msg.Version = 0 // it says none
-	}
 	att := m.attach(msg)
 	wi := &w.links[m.id][msg.To][e.Link]
 	w.monitor.sent(m, msg, att)

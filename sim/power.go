@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"slices"
 	"strconv"
 	"time"
 
@@ -74,7 +73,7 @@ func (w *World) startAll(looks int) {
 
 // awaitsResync reports whether a copy of a VM that is off is behind, although the pool could resync it.
 func (w *World) awaitsResync(cfg *pool.Config) bool {
-	if cfg.Shared || cfg.Level == model.LevelNone || slices.ContainsFunc(w.nodes[1:], func(m *member) bool { return m.first }) {
+	if cfg.Shared || cfg.Level == model.LevelNone {
 		return false
 	}
 	for id := range cfg.Hosts().All() {

@@ -6,8 +6,8 @@ import (
 	"holdfast/engine/runner"
 )
 
-// keepsRecords reports whether the member's release stores a record with this copy (R11).
-func (p *place) keepsRecords() bool { return p.vm.shared == nil && !p.m.first }
+// keepsRecords reports whether a record is stored with this copy (R11).
+func (p *place) keepsRecords() bool { return p.vm.shared == nil }
 
 // readRecord returns the record for an opening of the copy, and makes one if there is none.
 func (p *place) readRecord() *model.CopyRecord {

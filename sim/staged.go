@@ -39,5 +39,5 @@ func (s *stagedCheckpoints) clear(w *World) {
 
 // offersOverlap reports whether the daemon can take another checkpoint while the given one is unacknowledged.
 func (p *place) offersOverlap(checkpoint *attachment) bool {
-	return p.plug.twoMarks && !p.m.first && checkpoint.bulk <= overlapLimit
+	return p.plug.twoMarks && checkpoint.bulk <= overlapLimit
 }

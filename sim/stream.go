@@ -170,7 +170,6 @@ func (m *member) receiveCheckpoint(msg *model.Message, att *attachment) bool {
 		id := runner.StreamID{Session: msg.Session, Copy: att.copy}
 		if m.admitStream(msg.VM, msg.From, id) {
 			p := m.vms[msg.VM]
-			m.w.monitor.received(p, msg)
 			if p.checkpoints.Continues(msg.Epoch) && p.checkpoints.Add(id, msg.Epoch, att) {
 				att.share()
 			}

@@ -24,7 +24,7 @@ type tickets struct {
 func (m *member) sendsByTicket(e *model.Effect) bool {
 	w, msg := m.w, &e.Message
 	switch {
-	case w.opt.Timing.Tickets == 0 || m.first:
+	case w.opt.Timing.Tickets == 0:
 	case msg.Kind == model.MsgAck && msg.Flags.Has(model.FlagOn):
 		msg.Data = m.vms[msg.VM].issueTickets()
 	case msg.Kind == model.MsgBarrier:

@@ -121,8 +121,6 @@
 //   - The sender of a vote or acknowledgement may forget it while it is on its way. So a node drops messages from
 //     earlier lives of a member, once it has heard a later one. It compares model.Message.Incarnation, and for a
 //     message that was passed on model.Message.ID, the author's life.
-//   - Members that speak Protocol1 pass messages on without the author's life. Until the last one is upgraded, one kind
-//     of message escapes this: one that was passed on, and delayed beyond its author's restart.
 //   - An answer to Confirm must be younger than this member's start.
 //
 // A leader's heartbeat may count on entries that are not here, or on an acknowledgement of which this member knows

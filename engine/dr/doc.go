@@ -111,9 +111,8 @@
 // A failback stops the guest only when no more is waiting than the stream has lately carried in a second. If the final point is not
 // confirmed within twice cold-start-after, the VM boots on C again.
 //
-// # Mixed versions
+// # Older log entries
 //
 // Before format 8, a VM with a recovery copy kept its homes. Every member still applies those rules to commands of an older format, so
-// all members reach the same state. A command that needs the present rules is marked Relaxed, which makes it one of format 8. It is not
-// proposed while a member of an earlier release is reachable, or has been silent for less than voter-lost-after.
+// all members reach the same state. A command that needs the present rules is marked Relaxed, which makes it one of format 8.
 package dr

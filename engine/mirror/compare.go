@@ -64,7 +64,7 @@ func (c *comparison) meet(now model.Time, cfg *Config, answer *model.Message) {
 		c.urgent.at = now
 	}
 	switch {
-	case cfg.Compare == 0 || answer.Version < model.Protocol5:
+	case cfg.Compare == 0:
 		c.at = model.Never
 	case c.at == model.Never:
 		c.at = now.Add(cfg.turn())

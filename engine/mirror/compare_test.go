@@ -19,7 +19,7 @@ func TestWrongDataAreMended(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			rapid.Check(t, func(t *rapid.T) {
 				w := newWorld(t)
-				w.ft, w.version, w.inSync = ft, model.Protocol5, model.Nodes(1)
+				w.ft, w.cfg.Compare, w.inSync = ft, compareTime, model.Nodes(1)
 				w.run(1)
 				w.heal()
 				actions := w.actions()

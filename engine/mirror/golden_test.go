@@ -64,8 +64,8 @@ func (s *stage) perform(command string, args golden.Args) {
 		w.run(1)
 	case "ft":
 		w.ft = true
-	case "comparing": // members that can compare their copies
-		w.version = model.Protocol5
+	case "comparing": // members that compare their copies
+		w.cfg.Compare = compareTime
 	case "change": // a sector of a member's disk, which finds nothing wrong: change 1 7
 		d, sector := w.disks[s.number(args[0])], s.number(args[1])
 		d.current[sector], d.durable[sector] = 77, 77

@@ -136,7 +136,7 @@ func TestMachine(t *testing.T) {
 		t.Run(part.name, func(t *testing.T) {
 			rapid.Check(t, func(t *rapid.T) {
 				w := newWorld(t)
-				w.ft, w.version = part.ft, model.Protocol5
+				w.ft, w.cfg.Compare = part.ft, compareTime
 				w.cfg.Linger = rapid.SampledFrom([]time.Duration{0, 5 * time.Millisecond}).Draw(t, "linger")
 				w.cfg.MarkAhead = rapid.Uint32Range(0, 4).Draw(t, "mark ahead")
 				w.cfg.FlushAhead = rapid.IntRange(0, 1).Draw(t, "flush ahead")

@@ -33,7 +33,7 @@ func (w *world) continueRun(d *testDisk, op *diskOp) (n uint32) {
 // newWorldWithUsedTarget has an empty disk, whose first copy goes to a device that is full of other data.
 func newWorldWithUsedTarget(t require.TestingT) *world {
 	w := newWorld(t)
-	w.inSync, w.version = model.Nodes(1), model.Protocol5
+	w.inSync, w.cfg.Compare = model.Nodes(1), compareTime
 	w.runs = func(most uint32) uint32 { return most }
 	w.disks[2].write(0, slices.Repeat([]value{1 << 30}, sectors), true)
 	w.disks[2].marks.Fill(extents)

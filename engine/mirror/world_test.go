@@ -13,9 +13,12 @@ import (
 
 const vmID model.VMID = 1
 
+// compareTime is Config.Compare in the tests that compare the copies.
+const compareTime = extents * 10 * time.Millisecond
+
 var testConfig = Config{
 	Extents: extents, ExtentSectors: extentSectors, ActiveExtents: 2, CopyDepth: 2,
-	IOTimeout: 500 * time.Millisecond, Resend: 100 * time.Millisecond, Compare: extents * 10 * time.Millisecond,
+	IOTimeout: 500 * time.Millisecond, Resend: 100 * time.Millisecond,
 }
 
 // world is the two copies of a disk on members 1 and 2, and the machines that keep them equal. Its channel between them
@@ -48,7 +51,6 @@ type world struct {
 	sessions uint64
 	tokens   [3]uint64 // of each member's daemon, which counts anew in each life
 	epoch    model.Epoch
-	version  uint8 // that the members speak; 0: one that compares nothing
 	said     map[model.NoticeKind]int
 	damaged  bool // the disks are not what the mirror made them
 
@@ -187,7 +189,7 @@ func (w *world) submit(node model.NodeID, e *model.Effect) {
 
 func (w *world) send(node model.NodeID, m *model.Message) {
 	p := packet{Message: *m}
-	p.From, p.Version = node, w.version
+	p.From = node
 	switch m.Kind {
 	case model.MsgWrite:
 		p.data = w.guest.data(m.IO.ID)

@@ -17,22 +17,22 @@ const (
 	//   - Position: the sender's durable control log position.
 	//   - Subject and SubjectPosition: what the sender knows of another member's position. If the receiver asked, it is
 	//     the receiver's own. EarlierIndex: a higher index that the subject had before the era of that position, or 0.
-	//   - ID: the receiver's newest life that the sender knows. Before Protocol9 it is 0 unless the receiver is the Subject.
+	//   - ID: the receiver's newest life that the sender knows.
 	//   - Data: the mirrored VMs of both whose effects wait for the sender's system disk, as varints. Earlier releases ignore it.
 	MsgHeartbeat MessageKind = iota + 1
 	// MsgControl carries a control log message in Data. Of one that the sender only passes on, Subject is the
-	// author and ID the number of the author's life (from Protocol2 on).
+	// author and ID the number of the author's life.
 	MsgControl
 	// MsgReport tells the other home what the sender really holds of a VM:
 	// VM, Gen (of the instance), Epoch (of the checkpoint held), Flags. FlagLost: the sender's copy has diverged.
-	// FlagOff, only to a home that said so: the VM is off, and its guest has ended. From Protocol9 on, FlagFull: the sender resyncs
+	// FlagOff, only to a home that said so: the VM is off, and its guest has ended. FlagFull: the sender resyncs
 	// the VM, which is off; FlagError: the sender has repeatedly failed to boot the VM, or its toolstack has failed.
 	// While both copies are in sync, Seq is the CopyRecord.Progress that the sender has stored, and ID that of its branch.
 	MsgReport
 
 	// MsgCheckpoint announces a whole checkpoint that travelled with it: VM, Gen,
 	// Epoch, Session, Seq (last disk write of the epoch), Count (pages),
-	// Flags (FlagFull, FlagFinal, FlagDurable). FlagOn, from Protocol7 on: it was captured while the one before was unacknowledged.
+	// Flags (FlagFull, FlagFinal, FlagDurable). FlagOn: it was captured while the one before was unacknowledged.
 	MsgCheckpoint
 	// MsgBarrier asks for leave to let the output before it go: VM, Gen, Epoch. Count asks for a lease of so many microseconds.
 	// FlagOn, which the sender's runner sets, asks for tickets: see runner.Tickets. Earlier releases ignore it.
@@ -97,20 +97,20 @@ const (
 	// MsgOrder passes an operator's order on to the host that can carry it out, until MsgAnswer comes. ID is the
 	// sender's number of it, and Seq the receiver's life that it is for. Session is how many milliseconds are left for
 	// it. The order is in Count (OrderKind), VM, Subject (Node), Hears (Homes), Epoch (Level) and Gen (Expect).
-	// From Protocol9 on, Links is its Move.
+	// Links is its Move.
 	MsgOrder
 	// MsgAnswer says what became of it: ID, Seq (the receiver's life that had asked), Count (Code; 0: it is carried out), Data (the reason
-	// in words). FlagOn, from Protocol9 on: it is a move that has begun, and the outcome follows.
+	// in words). FlagOn: it is a move that has begun, and the outcome follows.
 	MsgAnswer
 
-	// MsgSum asks for the sum of an extent when every write up to Seq is on the disk: VM, Gen, Session, Seq, ID, Count (extent); from Protocol5 on.
+	// MsgSum asks for the sum of an extent when every write up to Seq is on the disk: VM, Gen, Session, Seq, ID, Count (extent).
 	// MsgSummed: VM, Session, ID, Seq (the sum), Flags (FlagUnsure as in EventDisk; FlagError: the copy cannot read all of it).
 	// A MsgSum with FlagFinal has the agreed sum in Epoch: see EffectExtentSum. A MsgSummed without an ID passes on the Data of an EventScrub.
 	// A MsgRead of an extent with FlagUnsure asks only for the blocks that match a checksum.
 	MsgSum
 	MsgSummed
 
-	// MsgProbe asks the target of a planned move whether it can take the VM: VM, ID; from Protocol7 on. MsgProbeAck says that it can: VM, ID.
+	// MsgProbe asks the target of a planned move whether it can take the VM: VM, ID. MsgProbeAck says that it can: VM, ID.
 	// With FlagUnsure it asks for the record of the receiver's copy instead, and the answer adds Gen and, if the copy is usable, Data.
 	// Earlier releases ignore the flag.
 	MsgProbe
@@ -228,7 +228,7 @@ type Message struct {
 	From, To    NodeID
 	Subject     NodeID
 	Links       uint8
-	Version     uint8 // the newest protocol that the sender speaks; 0: not said, in a heartbeat Protocol1
+	Version     uint8 // the newest protocol that the sender speaks; 0: the sender's runner has made the message
 	Flags       Flags
 	VM          VMID
 	Count       uint32

@@ -122,7 +122,7 @@ type Order struct {
 	Witness bool
 	// Retain, with OrderLeave: the host stays a member after it has given up its copies, until an OrderLeave with Dismiss. With
 	// OrderAddRecovery: a recovery copy on another host moves to Node, or with Homes, it stays on Node and these become the former homes
-	// of a VM that has failed over. Retain has no effect unless all members speak Protocol12.
+	// of a VM that has failed over.
 	Retain, Dismiss bool
 	// Move, with OrderMigrate and OrderHandOver: the order is refused if the VM cannot move in that way. Within is the time until the move
 	// begins: the copy of the guest's memory, or its shutdown, then runs to its end.

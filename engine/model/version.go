@@ -44,16 +44,11 @@ const (
 	// Protocol12 adds leaving hosts that stay members until their data is no longer needed, and the move of a recovery copy.
 	// It also adds the replacement of a former home, and of a home of a VM on shared storage.
 	Protocol12 uint8 = 12
-
-	// ProtocolNewest is Protocol6.
-	//
-	// Deprecated: a constant keeps its value from release to release. Use NewestProtocol.
-	ProtocolNewest = Protocol6
-	// LogNewest is Protocol6.
-	//
-	// Deprecated: a constant keeps its value from release to release. Use NewestLogFormat.
-	LogNewest = Protocol6
 )
+
+// OldestProtocol is that of the previous release. A member that speaks an older one is refused, and one that has not been heard counts as
+// speaking this one. The versions before it remain only as formats of the log.
+const OldestProtocol = Protocol12
 
 // NewestProtocol returns the newest version that this engine speaks.
 func NewestProtocol() uint8 { return Protocol12 }

@@ -77,7 +77,7 @@
 //
 // P may capture the next epoch while the last checkpoint travels, so that two are unacknowledged. It does so only while output waits or
 // the changed pages are near the limit, and never with a full checkpoint or the final one of a migration. Timing.Overlap
-// must be set, S must speak protocol 7, and the runner must have reported a plug with two marks and memory for a second checkpoint: see
+// must be set, and the runner must have reported a plug with two marks and memory for a second checkpoint: see
 // Primary.AllowOverlap.
 //
 // The second capture is timed so that its pause ends when the first acknowledgement is expected, because an earlier checkpoint would

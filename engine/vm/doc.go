@@ -31,8 +31,7 @@
 //	├──Attach S, epoch e─ log: g5, ft             may Promote
 //
 // Output waits for S throughout: for barriers until checkpoint e is taken, and for checkpoints afterwards. Before S boots the VM, it
-// applies the writes of every checkpoint that it has acknowledged. If the memory copy fails, it is retried, and S keeps its disk. If
-// any member speaks a protocol older than 7, P runs exposed until the copy is complete.
+// applies the writes of every checkpoint that it has acknowledged. If the memory copy fails, it is retried, and S keeps its disk.
 //
 // # Resync without a guest
 //
@@ -57,8 +56,6 @@
 // it has run the VM or an operator has run clear, because each attempt would stop the guest. If neither host can boot the VM, they take
 // turns.
 //
-// S has to speak protocol 9 while the VM is off, and at level ft all members do. Otherwise the VM keeps one copy until it runs.
-//
 // # Planned boots
 //
 // If the other home answers and has every write, Start keeps it as the secondary. That is so for a migration or a reboot below level
@@ -82,14 +79,13 @@
 //
 // If the attempt ends before checkpoint e, only the copy is cancelled. After that, P detaches S and resyncs it. Either way the guest
 // runs on, an order is refused, and an evacuation tries again at doubling intervals. If P's disk fails after checkpoint e, S takes over
-// as at level ft. All members have to speak protocol 9. If P's copy is out of sync, see stop_and_copy.go.
+// as at level ft. If P's copy is out of sync, see stop_and_copy.go.
 //
 // Any other guest is shut down first, also for a fail-back, and is destroyed only when its shutdown time is over. The target then boots it,
-// or P does if the target is gone. So P probes the target first, and refuses the operation if the target fails before it responds. A
-// target with a protocol older than 7 is not probed.
+// or P does if the target is gone. So P probes the target first, and refuses the operation if the target fails before it responds.
 //
 // A move leaves the target's copy as the only one in sync for a moment. So the target checks that the copy takes a durable write,
 // before it answers the probe or accepts the hand-over. It rewrites one sector of each disk, in a hole if the disk is a sparse file,
 // and appends to the write-intent log. If that fails or takes longer than io-timeout, the copy leaves the in-sync set, and the guest
-// stays on P. A target of an earlier release does not check.
+// stays on P.
 package vm

@@ -1,7 +1,6 @@
 package vm
 
 import (
-	"holdfast/engine/model"
 	"holdfast/engine/pool"
 )
 
@@ -37,7 +36,7 @@ func (v *VM) replaceFormerHome() {
 	}
 	if due := max(lost.Since, spare.Since).Add(v.Timing.RehomeAfter); v.now() < due {
 		v.lookAgain(due)
-	} else if v.node.TooOld(model.Protocol8) == "" {
+	} else {
 		v.proposal.make(pool.Command{Kind: pool.KindAddRecovery, Node: other, TargetMS: v.cfg.TargetMS, Relaxed: true})
 	}
 }

@@ -23,7 +23,7 @@ type question struct {
 	resendAt model.Time
 	giveUpAt model.Time // a start waits no longer
 	answered bool
-	record   *model.CopyRecord // nil: the host has no usable copy, or is of an earlier release
+	record   *model.CopyRecord // nil: the host has no usable copy
 }
 
 func (in *inquiry) end() { in.over, in.questions = true, nil }

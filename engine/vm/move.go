@@ -90,8 +90,6 @@ func (v *VM) MoveBegun() bool {
 func (v *VM) refuseMove(how model.Move) Obstacle {
 	ft := v.cfg.Level == model.LevelFT
 	switch {
-	case how == model.MoveDefault && !ft && v.awaitsVersion():
-		return Obstacle{model.CodeBusy, "a member has started and has not been heard yet, so it is not known whether the guest can move live; try again"}
 	case how == model.MoveDefault || how == model.MoveLive && ft:
 	case how > model.MoveShutdown || !v.move.graceful:
 		return Obstacle{model.CodeInvalid, "the VM's host does not offer that way to move it"}
@@ -101,18 +99,6 @@ func (v *VM) refuseMove(how model.Move) Obstacle {
 		return v.refuseLive()
 	}
 	return Obstacle{}
-}
-
-// VersionWatcher is a Node that can tell a member of an earlier release from one that it knows only through others.
-type VersionWatcher interface {
-	// VersionUnknown reports whether a member counts as too old only because it has not said which version it runs.
-	VersionUnknown() bool
-}
-
-// awaitsVersion reports whether the guest would be shut down for a member that may well be up to date.
-func (v *VM) awaitsVersion() bool {
-	node, tells := v.node.(VersionWatcher)
-	return tells && v.refuseLive().Code == model.CodeOldMember && node.VersionUnknown()
 }
 
 // wayFor returns the way to which an order is held. One that can be live when it is given never becomes a shutdown.
@@ -127,16 +113,11 @@ func (v *VM) canMoveLive() bool { return v.movable() && v.refuseLive() == (Obsta
 
 // refuseLive returns why a guest below level ft cannot move live at present.
 func (v *VM) refuseLive() Obstacle {
-	switch tooOld := v.node.TooOld(model.Protocol9); {
+	switch {
 	case !v.movable():
 		return Obstacle{model.CodeInvalid, "the guest cannot move live to its other host; move it with a shutdown"}
 	case v.instance.leaving:
 		return Obstacle{model.CodeBusy, "the guest is shutting down"}
-	case tooOld != "" || v.partner.peer().Protocol < model.Protocol9:
-		return Obstacle{model.CodeOldMember, "a live migration needs the present version on all members; upgrade them, or move the VM with a shutdown"}
-	case v.diskRedirected() && v.partner.peer().Protocol < model.Protocol11:
-		return Obstacle{model.CodeOnlyCopy, "the copy on the VM's own host is not in sync, and one of its hosts runs an earlier release; " +
-			"wait until it is in sync, or move the VM with a shutdown"}
 	}
 	return Obstacle{}
 }

@@ -44,8 +44,6 @@ type Node interface {
 	NIC() bool
 
 	Members() pool.Members
-	// TooOld returns which member that is heard could not read a command of the format, or nothing.
-	TooOld(format uint8) string
 	// Retired reports whether the log took a part out of service, OutOfService whether it did, or will as soon as it has agreed.
 	Retired(pool.Part) bool
 	OutOfService(pool.Part) bool
@@ -72,7 +70,7 @@ type Peer struct {
 	Since  model.Time // when the suspicion began or ended
 	NIC    bool       // its guest network works
 
-	Protocol uint8 // the newest version that both speak; 0: it has not said so
+	Member bool // false: the node has no such peer
 	// NoTunnel says that no link to it can carry the traffic of guests.
 	NoTunnel bool
 }

@@ -88,7 +88,6 @@ func (n *node) CaughtUpWith(model.NodeID) bool   { return true }
 func (n *node) Dazed() bool                      { return false }
 func (n *node) NIC() bool                        { return true }
 func (n *node) Members() pool.Members            { return n.members }
-func (n *node) TooOld(uint8) string              { return "" }
 func (n *node) Retired(part pool.Part) bool      { return n.retired[part] }
 func (n *node) OutOfService(part pool.Part) bool { return n.retired[part] }
 func (n *node) Propose(*pool.Command)            {}

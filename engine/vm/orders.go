@@ -2,7 +2,6 @@ package vm
 
 import (
 	"holdfast/engine/model"
-	"holdfast/engine/pool"
 )
 
 // Why this host does not carry an operator's order out.
@@ -70,12 +69,9 @@ func (v *VM) Refuse(o *model.Order) Obstacle {
 func (v *VM) refuseHome(o *model.Order) Obstacle {
 	to := o.Homes.First()
 	_, err := v.node.SecondHome(o.VM, model.Nodes(to))
-	tooOld := v.node.TooOld(v.rehomeCommand(to).Format())
 	switch {
 	case v.cfg.Shared && !o.Shared:
 		return Obstacle{model.CodeSharedStorage, "its disk is shared storage, of which there are no copies"}
-	case (v.cfg.KeepsHomes() || v.cfg.Shared) && tooOld != "":
-		return Obstacle{model.CodeOldMember, tooOld}
 	case v.cfg.Off:
 		return off
 	case v.partner.home != o.Node && (v.partner.home != model.NoNode || o.Node != v.Self):
@@ -98,9 +94,6 @@ func (v *VM) refuseHome(o *model.Order) Obstacle {
 func (v *VM) refuseRecovery(o *model.Order) Obstacle {
 	if v.cfg.Gen == 0 {
 		return NotHere
-	}
-	if reason := v.node.TooOld(pool.KindFailOver.Format()); reason != "" {
-		return Obstacle{model.CodeOldMember, reason}
 	}
 	if o.Kind == model.OrderFailBack {
 		switch {

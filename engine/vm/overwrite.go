@@ -13,7 +13,7 @@ import (
 
 // keepsRecords reports whether this host and another one exchange the records of their copies.
 func (v *VM) keepsRecords(with model.NodeID) bool {
-	return v.disk.record.own != nil && v.node.Peer(with).Protocol >= model.Protocol9
+	return v.disk.record.own != nil && v.node.Peer(with).Member
 }
 
 // Attest adds the record to a message that opens a resync or a stream or announces a point, and the proof to an effect that overwrites the copy.
@@ -143,7 +143,7 @@ func (v *VM) savesProgress() bool {
 	}
 	theirs, _ := v.partnerRecord()
 	if theirs == nil {
-		return false // a release without records cannot tell that a copy is partial, except by its marks
+		return false
 	}
 	source, target := v.Self, theirs
 	if !v.cfg.InSync.Has(v.Self) {
@@ -205,7 +205,7 @@ func (v *VM) CopyUnusable() bool { return v.disk.broken || v.disk.record.partial
 // partnerRecord returns the record that the other home has reported under the present configuration; nil and true: it keeps none.
 func (v *VM) partnerRecord() (record *model.CopyRecord, known bool) {
 	if !v.keepsRecords(v.partner.home) {
-		return nil, v.partner.peer().Protocol != 0
+		return nil, v.partner.peer().Member
 	}
 	if _, known = v.partner.reported(); known {
 		record = model.ParseCopyRecord([]byte(v.partner.report.record))

@@ -97,10 +97,6 @@ func (p *pairing) suspend() {
 // open asks the partner to be, or to become, this VM's second home.
 func (p *pairing) open() {
 	p.session, p.life = p.node.Session(), p.partner.peer().Life
-	oldTarget := p.partner.peer().Protocol < model.Protocol9 && !p.cfg.InSync.Has(p.partner.home) // a newer one asks this itself
-	if oldTarget && !mirror.MarksSuffice(p.disk.record.own, nil, p.cfg.Gen) {
-		p.disk.mirror.ResyncAll()
-	}
 	p.disk.mirror.Open(p.now(), p.session, p.life, p.out())
 }
 
@@ -158,7 +154,7 @@ func (p *pairing) captured(ev *model.Event) bool {
 	}
 	p.disk.mirror.Shipped(ev.Epoch)
 	p.primary.Ship(p.now(), last, durable, p.out())
-	if ev.Flags.Has(model.FlagOn) && p.partner.peer().Protocol >= model.Protocol7 {
+	if ev.Flags.Has(model.FlagOn) {
 		p.primary.AllowOverlap(p.now())
 	}
 	if p.cfg.Recovery != model.NoNode {

@@ -13,11 +13,8 @@ type probe struct {
 	wanted   bool // this round of reconcile still waits for the answer
 }
 
-// confirms probes a host, and reports whether it has answered. A host of an earlier version cannot, and is taken on trust.
+// confirms probes a host, and reports whether it has answered.
 func (p *probe) confirms(to model.NodeID) bool {
-	if p.node.Peer(to).Protocol < model.Protocol7 {
-		return true
-	}
 	if p.number == 0 || p.to != to {
 		*p = probe{common: p.common, to: to, number: p.node.Session(), resendAt: p.now()}
 	}

@@ -24,7 +24,7 @@ func (v *VM) rehome() bool {
 	}
 	to := v.successor()
 	cmd := v.rehomeCommand(to)
-	if to == model.NoNode || v.node.TooOld(cmd.Format()) != "" {
+	if to == model.NoNode {
 		return false
 	}
 	switch {

@@ -52,7 +52,7 @@ func (v *VM) resyncWhileOff() {
 		}
 	case !m.Marked():
 		v.shipWhileOff()
-	case v.partner.peer().Answers() && v.partner.peer().Protocol >= model.Protocol9:
+	case v.partner.peer().Answers():
 		// The copy here may have a write that the guest never saw complete. If only the recovery copy got it, and the other home
 		// started the VM, no change record would have that extent.
 		v.detachPartner()
@@ -79,10 +79,8 @@ func (v *VM) partnerCanResync() bool {
 		return false
 	case v.node.Retired(pool.Part{Component: model.ComponentHost, Node: v.partner.home}) && v.cfg.InSync.Has(v.Self):
 		return false
-	case v.cfg.Off && peer.Protocol < model.Protocol9:
-		return false // it keeps its copy closed
 	}
-	return v.cfg.Level != model.LevelFT || v.node.TooOld(model.Protocol9) == ""
+	return true
 }
 
 func (v *VM) shipWhileOff() {

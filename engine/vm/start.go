@@ -60,7 +60,7 @@ func (v *VM) seekStart() {
 // if this one fails. The guest needs another decision before it can work, so the pool must have a quorum without that host.
 func (v *VM) keepsCopy() bool {
 	current := v.cfg.CanStartWithCopy() && !v.idle.unshipped
-	return current && v.partner.peer().Answers() && v.node.Able().Len() > 2 && v.node.TooOld(model.Protocol9) == ""
+	return current && v.partner.peer().Answers() && v.node.Able().Len() > 2
 }
 
 // hasKeptCopy reports whether the instance was started so, and the other copy is still in the in-sync set.

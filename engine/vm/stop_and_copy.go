@@ -18,7 +18,6 @@ import (
 // S has every write that the guest saw completed (R4), and a suspended guest makes no more, so disk and memory belong to the same
 // instant (R6). P cannot detach the only copy to call the move off. It proposes Bump instead, of which and the Promote the log applies
 // one (R2). In any later generation with P as the primary, S discards the checkpoint, and the guest resumes in a new session.
-// Both hosts must speak protocol 11.
 
 // diskRedirected reports whether the secondary has the only copy in sync.
 func (v *VM) diskRedirected() bool { return !v.cfg.InSync.Has(v.cfg.Primary) }

@@ -41,6 +41,7 @@ var (
 // To-dos about networks and identities.
 var (
 	LinkDown         = define("LINK_DOWN", "A link between {member} and another member is down.")
+	MemberOutdated   = define("MEMBER_OUTDATED", "{member} runs a release before the previous one, and is refused.")
 	LinkMissing      = define("LINK_MISSING", "{member} has no address on a link on which the other host has one.")
 	TunnelFailed     = define("TUNNEL_FAILED", "The tunnel for VMs' traffic from {member} to another host does not work.")
 	GuestNetworkDown = define("GUEST_NETWORK_DOWN", "The guest network on {member} is down.")

@@ -161,9 +161,22 @@ func (c *Cluster) serveRecovery(l model.Link, from model.NodeID, conn net.Conn) 
 	c.cfg.Recovery(from, conn, func(m *model.Message) { c.receive(l, m, false) })
 }
 
-// ToDo returns what an operator has to do about strangers, clocks and missing links.
+// ToDo returns what an operator has to do about strangers, outdated members, clocks and missing links.
 func (c *Cluster) ToDo() []todo.Item {
-	return slices.Concat(c.strangersToDo(), c.clocksToDo(), c.linksToDo())
+	return slices.Concat(c.strangersToDo(), c.outdatedToDo(), c.clocksToDo(), c.linksToDo())
+}
+
+// outdatedToDo names the members that the engine refuses, because their release is older than the previous one.
+func (c *Cluster) outdatedToDo() (items []todo.Item) {
+	for _, o := range c.node.Others() {
+		if o.Protocol < model.OldestProtocol {
+			name := c.node.MemberName(o.ID)
+			text := fmt.Sprintf("%s runs a release that is too old for %s, so the two do not work together. An upgrade must not skip a release. "+
+				"Upgrade %[1]s", name, c.node.SelfName())
+			items = append(items, todo.MemberOutdated.Item("", name, text))
+		}
+	}
+	return items
 }
 
 // linksToDo names the links on which only one of two hosts has an address. In a larger pool the hosts need not all have the same links.

@@ -90,6 +90,9 @@ func (c *Cluster) checkName(name string) error {
 // join serves the connection of a machine that wants to become a member.
 func (c *Cluster) join(key link.Fingerprint, conn net.Conn) {
 	err := member.Serve(conn, key, func(m link.Member, r member.Request) (member.Welcome, error) {
+		if r.Protocol < model.OldestProtocol {
+			return member.Welcome{}, RefusedError("this machine's release of Holdfast is too old for the pool. Install the release that the members run")
+		}
 		role, err := c.redeem(&m, r.Secret)
 		if err != nil {
 			return member.Welcome{}, err

@@ -27,7 +27,7 @@
 //     by the same factor.
 //   - A daemon that a script takes down for 300 ms is heard again after 300 ms, so it starts one heartbeat earlier.
 //   - slow links get 19 times the script's bandwidth, because a write carries 4 KiB here and 64 bytes in the simulator.
-//   - Clock faults and slow-cpu affect only the engine. old-daemon is today's daemon with the previous protocol version.
+//   - Clock faults and slow-cpu affect only the engine. old-daemon restarts today's daemon.
 //   - Sites and policy lines become a file for apply, and "on auto" asks place. The daemons measure a host's memory, and its VMs have
 //     balance=on.
 //   - The journal for a recovery copy holds 256 writes, and a recovery test takes 700 ms. The writes of a VM with a recovery copy

@@ -36,7 +36,7 @@ type member struct {
 	frozen   bool
 	boots    int
 	overrode bool // it was told to decide alone
-	old      bool // its daemon speaks the previous protocol
+	old      bool // its daemon stands for the previous release
 	// badSystemDisk is set for good by a fault of that disk, after which the daemon may end by itself.
 	badSystemDisk bool
 

@@ -3,7 +3,6 @@ package backend
 import (
 	"context"
 	"errors"
-	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -13,7 +12,6 @@ import (
 	"holdfast/engine/model"
 	"holdfast/faults"
 	"holdfast/scenarios"
-	"holdfast/scenarios/script"
 	"holdfast/xen/api"
 	"holdfast/xen/daemon"
 	"holdfast/xen/internal/testbed/machine"
@@ -73,12 +71,6 @@ func (p *process) config() daemon.Config {
 	e.Mirror.Linger = 100 * time.Millisecond
 	// Scripts count on when the simulator's journal of 128 entries overflows. A guest here splits each write in two.
 	e.Recovery, cfg.RecoveryTestTime = dr.Config{Journal: 2 * 128, Window: 2 * 64, CopyDepth: 4}, recoveryTestTime
-	// A pool that has added a VM under protocol 10 cannot be downgraded, so a script that does that runs on the two before it.
-	if m.old {
-		e.Protocol = model.Protocol8
-	} else if slices.ContainsFunc(s.Actions, func(a script.Action) bool { return a.Fault.Kind == faults.OldDaemon }) {
-		e.Protocol = model.Protocol9
-	}
 	cfg.Silence, cfg.Poll = silence(s), 0
 	cfg.Boot, cfg.Log = m.name+"-"+strconv.Itoa(m.boots), m.pool.log.With("at", m.name)
 	cfg.Network, cfg.Journal, cfg.State = p.stack, p.system.Journal(), m.machine.Storage.State()
@@ -89,7 +81,7 @@ func (p *process) config() daemon.Config {
 		}
 	}
 	cfg.Hooks = daemon.Hooks{Step: p.onStep, Effect: p.onEffect, Stage: p.onStage, Clock: m.clock.reader(), Immovable: m.pool.immovable}
-	cfg.Hooks.AlwaysLease = !m.old
+	cfg.Hooks.AlwaysLease = true
 	cfg.Started = func(d *daemon.Daemon) { m.pool.after(0, func() { p.daemon = d }) }
 	return cfg
 }

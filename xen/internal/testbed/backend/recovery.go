@@ -57,7 +57,6 @@ func (p *pool) cover(v *vm) {
 
 // The reasons why scripts with recovery copies expect something that daemons do not do.
 var (
-	errOldDaemon = errors.New("the script's old daemon speaks the first protocol, and the backend's speaks the previous one")
 	errSlowApply = errors.New("the script delays each write to the recovery copy, and the daemon applies a point's writes one at a time")
 	errNumbering = errors.New("the script expects a tie to go to the host or VM that it declares first, and daemons number those in another order")
 	errCalledOff = errors.New("the script calls off an order that the daemon is still planning, because it waits for the inventory of a dead host")
@@ -65,7 +64,6 @@ var (
 
 // unsupportedScripts has those scripts, by name.
 var unsupportedScripts = map[string]error{
-	"dr-old-target": errOldDaemon, "dr-old-member-when-added": errOldDaemon,
 	"dr-balance-spares": errNumbering, "dr-homes-leave": errNumbering,
 	"dr-target-disk-slow": errSlowApply, "found-recovery-copy-called-off": errCalledOff,
 	"found-passed-on-then-started": errSlowRecovery,

@@ -20,8 +20,6 @@ func supportsSharedFault(s *script.Script, f *faults.Fault) error {
 	shared := func(v script.VM) bool { return v.Shared && (f.VM == "" || f.VM == v.Name) }
 	switch {
 	case !slices.ContainsFunc(s.VMs, shared):
-	case f.Kind == faults.OldDaemon:
-		return errOldDaemon
 	case f.Kind.Class() == faults.ClassDisk && f.Kind != faults.StorageCut && f.VM != "":
 		return errSharedDiskFault
 	}

@@ -99,7 +99,7 @@ func (w *world) reinstall(m *machine, keep bool) error {
 	if m.identity != nil {
 		m.formerID = m.identity.ID
 	}
-	m.former, m.identity, m.image, m.old = m.name(), nil, nil, false
+	m.former, m.identity, m.image = m.name(), nil, nil
 	for m.process != nil {
 		w.changed.Wait()
 	}

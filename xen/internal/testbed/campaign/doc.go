@@ -104,8 +104,7 @@
 //     writes back a block that the pool has saved in a file.
 //     While a copy that is in sync has rot, a probe cuts only its host's power. There is no probe while only a host
 //     that is down or cannot read its disks has a block, and a to-do reports the damage.
-//   - During a fault, leave need not wait for the successors of a host that the pool had replaced before the command. Beside a
-//     member of an earlier release it drops a host without power at once, and rot that only this host could repair is taken back.
+//   - During a fault, leave need not wait for the successors of a host that the pool had replaced before the command.
 //   - probe-now does not wait for the last command. A VM that this command moves or changes may be rebooted, and may stay down if
 //     the pool gave up its second copy after the status was asked for.
 //   - declare-dead is skipped unless the silent members are off, or its host is isolated and the pool has no shared storage. A copy is
@@ -126,7 +125,7 @@
 //	heal
 //	probe db.primary
 //
-// A member may have traits, in this order. With :old it speaks the last release's protocol until a new package is installed. With :reflinks
+// A member may have traits, in this order. With :reflinks
 // its files can share blocks. With :serial or :anonymous its volumes stand for block devices with or without serial numbers, which
 // cannot. With :holes its files show their holes, and all volumes of the pool have 12 MiB, most of them empty.
 // :remote is at another site, and :witness is no host. Above 200, every fifth seed has silent faults, and the one after it

@@ -22,22 +22,22 @@ var pools = []string{
 // author writes a plan. It does not know what the steps before have achieved, so many commands are refused, as those of people are.
 type author struct {
 	*rand.Rand
-	plan    Plan
-	hosts   []string // at the main site
-	remote  string   // the host at the other site; empty: there is none
-	members []string
-	stopped map[string]bool // VMs that the last command has stopped
-	vms     []string
-	vm      string // that the episode is about
-	volumes int
-	disks   int
-	names   int
-	drives  bool    // volumes stand for block devices
-	mixed   bool    // a member speaks the previous protocol
-	silent  bool    // it has silent faults
-	rots    bool    // it has latent damage and finite space
-	holes   bool    // its disks are sparse
-	risk    float64 // the chance that a command is disrupted
+	plan     Plan
+	hosts    []string // at the main site
+	remote   string   // the host at the other site; empty: there is none
+	members  []string
+	stopped  map[string]bool // VMs that the last command has stopped
+	vms      []string
+	vm       string // that the episode is about
+	volumes  int
+	disks    int
+	names    int
+	drives   bool    // volumes stand for block devices
+	upgrades bool    // they are more frequent
+	silent   bool    // it has silent faults
+	rots     bool    // it has latent damage and finite space
+	holes    bool    // its disks are sparse
+	risk     float64 // the chance that a command is disrupted
 
 	snapshots map[string][]string // the names that were given, by VM; nil: the plan has none
 }
@@ -67,7 +67,7 @@ func Draw(seed uint64) *Plan {
 	if seed%3 == 2 {
 		a.add("any$ settings output-lease=on")
 	}
-	shared := !a.silent && a.snapshots == nil && !a.mixed && a.remote == "" && a.chance(0.25)
+	shared := !a.silent && a.snapshots == nil && a.remote == "" && a.chance(0.25)
 	for i, vm := range []string{"db", "web", "mail"}[:pick(a, 1, 1, 2, 2, 2, 3)] {
 		a.vm, a.vms = vm, append(a.vms, vm)
 		if shared && i == 0 {
@@ -120,8 +120,8 @@ func (a *author) drawMembers() {
 	if a.rots {
 		members = strings.Fields(pick(a, rotPools...))
 	}
-	devices, old := pick(a, "", "", "", ":serial", ":anonymous"), pick(a, members...)
-	a.drives, a.mixed = devices != "", a.chance(0.12)
+	devices := pick(a, "", "", "", ":serial", ":anonymous")
+	a.drives, a.upgrades = devices != "", a.chance(0.12)
 	reflinks := 0.0 // the share of hosts
 	if a.snapshots != nil {
 		reflinks = pick(a, 0, 0.5, 0.5, 1)
@@ -130,9 +130,6 @@ func (a *author) drawMembers() {
 		name, kind, _ := strings.Cut(member, ":")
 		a.members = append(a.members, name)
 		traits := ""
-		if a.mixed && member == old {
-			traits = ":old"
-		}
 		if kind != "witness" && reflinks > 0 && a.chance(reflinks) {
 			traits += ":reflinks"
 		}
@@ -165,7 +162,7 @@ func (a *author) drawEpisodes() []func(*author) {
 	if a.drives {
 		kinds = append(kinds, replaceDrive)
 	}
-	if a.mixed {
+	if a.upgrades {
 		kinds = append(kinds, upgrade, upgrade)
 	}
 	return kinds

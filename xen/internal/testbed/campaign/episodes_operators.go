@@ -52,10 +52,6 @@ func cancelOperation(a *author) {
 
 // addTwice has two operators add VMs with one name, or with one volume.
 func addTwice(a *author) {
-	if a.mixed { // the log checks for duplicates only when all members can
-		twoOperators(a)
-		return
-	}
 	const (
 		create  = "%s$ create VM --disk 256K --memory 64M --level ha --on %[1]s --second %s"
 		protect = "%s$ protect %s ha --from %[2]s.cfg --boot --second %s"

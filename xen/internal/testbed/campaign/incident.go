@@ -251,7 +251,7 @@ func (w *world) outlastsHeal(f *v1.FailedComponent) bool {
 		return m != nil && m.hasBrokenQEMU()
 	case health.CPUFeatures:
 		return slices.ContainsFunc(w.machines, func(m *machine) bool {
-			return m.hasMirroredGuest(func(g *guest, _ *pool.Config) bool { return g.mayLackFeaturesOn(m) })
+			return m.hasMirroredGuest(func(g *guest, _ *pool.Config) bool { return g.microcode > m.microcode })
 		})
 	}
 	return false

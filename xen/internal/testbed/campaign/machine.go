@@ -62,7 +62,6 @@ type machine struct {
 	reverted     bool              // it was restored from an image since the last probe
 	fencing      fencing
 
-	old                     bool // its daemon speaks the previous protocol until a new package is installed
 	blockDevices, anonymous bool // its volumes stand for block devices, which may lack serial numbers
 	reflinks                bool // its file system has them
 	holes                   bool // its file system shows them
@@ -109,7 +108,7 @@ func (m *machine) address(link model.Link) netip.Addr {
 func (w *world) newMachine(spec string) (*machine, error) {
 	label, _, _ := strings.Cut(spec, ":")
 	has := func(trait string) bool { return strings.Contains(spec, ":"+trait) }
-	m := &machine{w: w, label: label, index: byte(len(w.machines) + 1), witness: has("witness"), remote: has("remote"), old: has("old")}
+	m := &machine{w: w, label: label, index: byte(len(w.machines) + 1), witness: has("witness"), remote: has("remote")}
 	m.blockDevices, m.anonymous = has("serial") || has("anonymous"), has("anonymous")
 	m.reflinks, m.holes, m.helper = has("reflinks"), has("holes"), fakehelper.New(label, m.rebootForRollout)
 	m.folder, m.xen, m.guests = filepath.Join(w.folder, label), w.lan.NewHost(), map[string]*guest{}
@@ -239,9 +238,6 @@ func (m *machine) config(p *process) (daemon.Config, error) {
 	cfg.Quiet = true // a request that is replayed to a twin would be answered as if the twin had done the write
 	cfg.State, cfg.Journal, cfg.Network, cfg.Log = m.storage.State(), p.mount.Journal(), p.links, w.log.With("at", m.label)
 	cfg.Boot, cfg.Version = m.label+strconv.Itoa(m.boots), w.version()
-	if m.old && w.packages == 0 {
-		cfg.Engine.Protocol = model.Protocol10
-	}
 	cfg.Installed, cfg.Helper = w.installed, m.helper.Serve
 	cfg.Restart = func() { w.locked(func() { m.restart(p) }) }
 	cfg.Hooks.Step, cfg.Hooks.Effect = w.observer(m.identity.ID, p), w.markEffect
@@ -307,7 +303,6 @@ func (w *world) observer(self model.NodeID, p *process) func(*engine.Node) {
 		w.locked(func() {
 			w.noteEffects()
 			w.noteConfigs(configs)
-			w.noteUnretainedLeave(state.Members().All())
 			w.members, w.stored = state.Members().All(), storedStateOf(state)
 			w.decisions++
 			w.noteListedSnapshots()

@@ -50,7 +50,7 @@ func (p *Plan) String() string {
 const maxMembers = 8
 
 var (
-	memberForm = regexp.MustCompile(`^[a-z]+(:old)?(:reflinks)?(:holes)?(:serial|:anonymous)?(:remote|:witness)?$`)
+	memberForm = regexp.MustCompile(`^[a-z]+(:reflinks)?(:holes)?(:serial|:anonymous)?(:remote|:witness)?$`)
 	nameForm   = regexp.MustCompile(`^[a-z][a-z0-9.-]*$`)
 	vmRoles    = []string{"primary", "second", "recovery", "spare", "origin", "kept", "replaced"}
 )
@@ -86,7 +86,7 @@ func (p *Plan) parsePool(s Step) error {
 	}
 	for _, m := range s[1:] {
 		if name, _, _ := strings.Cut(m, ":"); !memberForm.MatchString(m) || p.isHost(name) {
-			return fmt.Errorf("%q is not a new member; use lower-case letters, and then any of :old, :reflinks, :holes, "+
+			return fmt.Errorf("%q is not a new member; use lower-case letters, and then any of :reflinks, :holes, "+
 				":serial or :anonymous, :remote or :witness", m)
 		}
 		p.Members = append(p.Members, m)

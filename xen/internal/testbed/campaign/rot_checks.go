@@ -88,33 +88,6 @@ func (w *world) undoFatalRot() {
 	}
 }
 
-// noteUnretainedLeave takes the pool's next members. Beside a member of an earlier release, an operator may remove an unreachable host
-// before its successors are complete. Where that host takes the last intact block along, the damage turns out to be transient.
-func (w *world) noteUnretainedLeave(members model.NodeSet) {
-	runsEarlierRelease := func(m *machine) bool { return w.belongs(m) && m.old && w.packages == 0 }
-	if members == w.members || !slices.ContainsFunc(w.machines, runsEarlierRelease) {
-		return
-	}
-	staysIntact := func(b rottedBlock) bool {
-		return slices.ContainsFunc(b.files, func(f diskFile) bool {
-			isDropped := !members.Has(f.host.number()) && w.hasLostPowerDuringLeave(f.host)
-			return !isDropped && b.isIntactIn(f)
-		})
-	}
-	for _, b := range w.rottedBlocks() {
-		if w.vms[b.of] != nil && !b.isLost() && !staysIntact(b) { // the leave does not wait for snapshots
-			b.undo()
-		}
-	}
-}
-
-// hasLostPowerDuringLeave reports whether a leave that is still running has found a machine without power.
-func (w *world) hasLostPowerDuringLeave(m *machine) bool {
-	return slices.ContainsFunc(w.operations, func(op *operation) bool {
-		return op.Command == "leave" && op.Member == m.name() && op.running() && op.memberWasOff
-	})
-}
-
 // hasRotInSync reports whether a copy that counts as in sync has a bad block on one of some hosts.
 func (w *world) hasRotInSync(hosts model.NodeSet) bool {
 	return w.hasRotted && slices.ContainsFunc(w.listedVMs(), func(v *vm) bool {

@@ -234,15 +234,9 @@ func changeCPU(w *world, a arguments, i *incident) error {
 	m := a.hosts[0]
 	err := m.bootChanged(i, func() { m.loadMicrocode(microcodes[a.words[1]]) })
 	i.component = health.CPUFeatures
-	i.endangers = m.hasMirroredGuest(func(g *guest, c *pool.Config) bool { return c.Level == model.LevelFT && g.mayLackFeaturesOn(m) })
+	i.endangers = m.hasMirroredGuest(func(g *guest, c *pool.Config) bool { return c.Level == model.LevelFT && g.microcode > m.microcode })
 	i.reported, i.lasts = i.endangers, i.endangers
 	return err
-}
-
-// mayLackFeaturesOn reports whether the pool has to doubt that a guest can resume on a host. An earlier release does not say which
-// features its guests were given, so then any difference between the processors counts.
-func (g *guest) mayLackFeaturesOn(m *machine) bool {
-	return g.microcode > m.microcode || g.m.old && g.m.microcode != m.microcode
 }
 
 // checkFeatures is called when a guest starts. One that resumes goes on using the features with which it was booted.
