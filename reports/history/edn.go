@@ -34,11 +34,8 @@ func (o Options) decodeEDN(name string, r io.Reader) (*History, error) {
 			return nil, err
 		}
 		e := entry{line: int32(form.line), column: int32(form.column)}
-		if p := (plain{text: form.text}); !p.operation(&b.entries, &e) {
-			e = entry{line: int32(form.line), column: int32(form.column)}
-			if err := b.readForm(&e, form.text); err != nil {
-				return nil, err
-			}
+		if err := b.readForm(&e, form.text); err != nil {
+			return nil, err
 		}
 		if err := b.take(e); err != nil {
 			return nil, err
@@ -47,7 +44,7 @@ func (o Options) decodeEDN(name string, r io.Reader) (*History, error) {
 	return b.build()
 }
 
-// readForm reads an operation with package edn, which knows all that the format allows.
+// readForm decodes the map of one operation into e.
 func (b *builder) readForm(e *entry, text []byte) error {
 	decoded, err := decodeEDN(text)
 	if err != nil {

@@ -160,9 +160,6 @@ func (b *builder) readLine(e *entry, text []byte, before int) error {
 	}
 	value, _, _ = bytes.Cut(value, []byte("\t")) // then comes an error
 	value = bytes.TrimSpace(value)
-	if p := (plain{text: value}); p.value(&b.entries, e) && p.blank() == 0 {
-		return nil
-	}
 	decoded, err := decodeEDN(value)
 	if kind := b.words[e.kind]; err != nil && !e.nemesis && (kind == "invoke" || kind == "ok") {
 		return fail(nil, fmt.Sprintf("value %s (%v)", excerpt(value), err), "nil, a number, a text or a list in brackets")

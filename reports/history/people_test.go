@@ -8,7 +8,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/text/encoding/unicode"
-	"pgregory.net/rapid"
 )
 
 // TestSavedAgain: each format, saved again as editors, Windows and PowerShell save text, is the same history.
@@ -120,39 +119,6 @@ func TestTextsSurviveTheFile(t *testing.T) {
 		require.NoError(t, Encode(&again, h))
 		require.Equal(t, h, decodeText(t, again.String()))
 	}
-}
-
-// TestPlainAgrees: what is read without package edn is what package edn reads.
-func TestPlainAgrees(t *testing.T) {
-	value := rapid.SampledFrom([]string{"nil", "0", "-5", "12", "007", "1.5", "3N", "[1 2]", "[nil 2]", "[9 [1 nil]]", "[1 2 3]", `"a, b}"`, `"\n"`, ":key", "x", "{:a 1}", "#{1}", "[]"})
-	space := rapid.SampledFrom([]string{" ", ", ", "\t", "\n", " ,, "})
-	rapid.Check(t, func(t *rapid.T) {
-		text := "{"
-		for _, name := range rapid.Permutation([]string{"process", "type", "f", "value", "time", "key", "error"}).Draw(t, "members")[:rapid.IntRange(3, 7).Draw(t, "count")] {
-			drawn := value.Draw(t, name)
-			if name == "type" || name == "f" {
-				drawn = rapid.SampledFrom([]string{":ok", ":invoke", ":compare-and-set", "nil"}).Draw(t, name)
-			}
-			text += ":" + name + space.Draw(t, "before") + drawn + space.Draw(t, "after")
-		}
-		text += "}"
-		plainAgrees(t, text)
-	})
-	plainAgrees(t, "{:type :ok :process 0 :f :ok :error 007 }") // no number in EDN, though nobody wants it
-}
-
-// plainAgrees compares both ways to read an operation, if the plain one can.
-func plainAgrees(t require.TestingT, text string) {
-	quick, slow := newBuilder("f", Options{}), newBuilder("f", Options{})
-	var e, want entry
-	if p := (plain{text: []byte(text)}); !p.operation(&quick.entries, &e) {
-		return
-	}
-	require.NoError(t, slow.readForm(&want, []byte(text)), text)
-	require.Equal(t, slow.value(&want), quick.value(&e), text)
-	require.Equal(t, slow.keys[want.key], quick.keys[e.key], text)
-	require.Equal(t, []any{want.process, want.time, want.nemesis}, []any{e.process, e.time, e.nemesis}, text)
-	require.Equal(t, slow.words[want.kind]+slow.words[want.function], quick.words[e.kind]+quick.words[e.function], text)
 }
 
 // TestMoreCalls: calls are counted once, wherever the text is cut into blocks.
