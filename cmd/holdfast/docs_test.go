@@ -33,20 +33,17 @@ var fence = regexp.MustCompile("(?ms)(?:^`([^`\n]+)`:\n\n)?^```(\\w*)\n(.*?)^```
 var besideCode = []string{
 	"../../README.md",
 	"../../engine/FORMATS.md",
-	"../../engine/pool/README.md",
 	"../../reports/history/README.md",
 	"../../scenarios/README.md",
 	"../../xen/FORMATS.md",
 	"../../xen/README.md",
 	"../../xen/api/README.md",
 	"../../xen/daemon/internal/costbench/README.md",
-	"../../xen/internal/base/claim/README.md",
-	"../../xen/internal/pool/overrides/README.md",
 	"../../xen/internal/testbed/README.md",
 	"../../xen/internal/testbed/ftbench/README.md",
-	"../../xen/internal/vm/checkpoint/README.md",
 	"../../xen/lab/README.md",
 	"../../xen/lab/baseline/README.md",
+	"../../xen/lab/internal/workloadbench/README.md",
 }
 
 // manual reads all pages.
