@@ -34,6 +34,7 @@ contents:
   - {src: "${ROOT}/man/*.1.gz", dst: /usr/share/man/man1/, expand: true, file_info: {mode: 0644}}
   - {src: "${ROOT}/man/*.5.gz", dst: /usr/share/man/man5/, expand: true, file_info: {mode: 0644}}
   - {src: "${ROOT}/man/*.8.gz", dst: /usr/share/man/man8/, expand: true, file_info: {mode: 0644}}
+  - {src: "${ROOT}/manual", dst: /usr/share/doc/holdfast/manual, type: tree, expand: true}
   - {src: "${ROOT}/copyright", dst: /usr/share/doc/holdfast/copyright, expand: true, file_info: {mode: 0644}}
   # rpm removes only the folders that a package lists.
   - {dst: /usr/lib/holdfast, type: dir, packager: rpm, file_info: {mode: 0755}}

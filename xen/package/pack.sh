@@ -5,6 +5,15 @@
 set -eu
 
 mkdir -p out bin/package/scripts
+
+# The manual and the API's schema keep their paths in the source tree, so that the links between the pages work.
+rm -rf "$ROOT/manual"
+{
+	find README.md LICENSE docs -type f
+	find engine reports scenarios xen -name node_modules -prune -o \( -name README.md -o -name FORMATS.md \) -print
+	find xen/api -name '*.proto'
+} | (umask 022 && xargs -I @ install -D -m 644 @ "$ROOT/manual/@")
+
 for package in $1; do
 	case $package in
 	holdfast) config=xen/package/nfpm.yaml ;;
