@@ -27,7 +27,7 @@ func DescribeVM(v *v1.VM) string { return goal.Describe(v) }
 // Follow yields the progress of a command that was answered with DONE, and ends with its outcome or an error. It yields nothing if
 // there is nothing to wait for.
 //
-// It waits on the command's operation. If an earlier release has made none, or its owner is lost, it judges the status as the owner
+// It waits on the command's operation. If there is none, or its owner is lost, it judges the status as the owner
 // would. It then yields only the fields from state to percent.
 func Follow(ctx context.Context, pool rpc.PoolClient, command *v1.DoRequest, answer *v1.DoResponse) iter.Seq2[*v1.Operation, error] {
 	return func(yield func(*v1.Operation, error) bool) {

@@ -12,12 +12,9 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// optionalFields only relax a check that came with them, or concern the records. A daemon that does not know one therefore does what
-// was asked without it. No field belongs here that restricts an operation or changes its effect.
-var optionalFields = []protoreflect.FullName{
-	"holdfast.v1.Protect.config_is_default", "holdfast.v1.DoRequest.force", "holdfast.v1.DoRequest.retry_id",
-	"holdfast.v1.NewVM.connected",
-}
+// optionalFields are newer than release efa71654, whose daemon does what was asked without them.
+// No field belongs here that restricts an operation or changes its effect.
+var optionalFields = []protoreflect.FullName{"holdfast.v1.NewVM.connected"}
 
 // refusedField matches the error with which every release refuses a request that it cannot decode, before doing anything.
 // Package protojson varies the space after its prefix on purpose.

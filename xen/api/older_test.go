@@ -50,13 +50,13 @@ func (d *olderDaemon) client() client {
 }
 
 func TestOnlyOptionalFieldsAreLeftOutForAnOlderDaemon(t *testing.T) {
-	d := &olderDaemon{unknown: []string{"force", "configIsDefault", "shutdownSeconds"}}
-	request := &v1.DoRequest{Force: true, Order: &v1.DoRequest_Protect{Protect: &v1.Protect{Vm: "db", ConfigIsDefault: true}}}
+	d := &olderDaemon{unknown: []string{"connected", "shutdownSeconds"}}
+	request := &v1.DoRequest{Order: &v1.DoRequest_CloneVm{CloneVm: &v1.CloneVM{Vm: "db", As: &v1.NewVM{Name: "test", Connected: true}}}}
 	original := proto.Clone(request)
 	_, err := d.client().Do(t.Context(), connect.NewRequest(request))
 	require.NoError(t, err)
 	require.Len(t, d.accepted, 1)
-	require.JSONEq(t, `{"protect": {"vm": "db"}}`, string(d.accepted[0]))
+	require.JSONEq(t, `{"cloneVm": {"vm": "db", "as": {"name": "test"}}}`, string(d.accepted[0]))
 	require.True(t, proto.Equal(original, request), "the caller's request has changed")
 
 	request.ShutdownSeconds = new(uint32(0))

@@ -4,7 +4,7 @@ import v1 "holdfast/xen/api/holdfast/v1"
 
 // Shortfall says why a status is not that of a fully redundant pool, or returns "". That asks for more than StatusResponse.Redundant:
 // every member must be reachable, and every VM must have the protection of its level. Planned disruptions wait for it.
-// They do not wait for a VM that is off: they cannot harm it, and a host of an earlier release would never resync it.
+// They do not wait for a VM that is off, because they cannot harm it.
 func Shortfall(s *v1.StatusResponse) string {
 	if !s.Majority {
 		return s.Summary

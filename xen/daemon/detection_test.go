@@ -162,12 +162,6 @@ func testDetectionTimesThatAreRefused(t *testing.T) {
 	refused(api.Admin, new(uint32(2001)), "INVALID", "raise patience")
 	refused(api.Admin, nil, "INVALID", "no setting")
 	refused(api.Operator, new(uint32(500)), "INVALID", "requires an administrator")
-
-	p.W.Stop()
-	p.W.Protocol = model.Protocol6
-	p.W.Start()
-	p.A.Await(func(s *v1.StatusResponse) bool { return s.Members[2].Protocol == uint32(model.Protocol6) })
-	refused(api.Admin, new(uint32(500)), "OLD_MEMBER", "w runs an earlier release")
 	require.EqualValues(t, 2000, p.A.Status().Settings.GetFailureDetectionMs())
 	setDetection(t, p.A, 0)
 }

@@ -82,9 +82,3 @@ func (d *Daemon) AppendConfig(name, lines string) error {
 		return n.Write(model.DocumentKey{VM: id, Number: node.DocumentDefinition}, definition), nil
 	})
 }
-
-// CanRetain reports whether a leaving host would be retained.
-func (d *Daemon) CanRetain() (can bool) {
-	_ = d.node.Do(func() { can = d.node.Engine().CanRetain() })
-	return can
-}

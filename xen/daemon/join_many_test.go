@@ -106,14 +106,3 @@ func testJoinManyVMs(t *testing.T) {
 	c := p.Join("c")
 	c.Await(func(s *v1.StatusResponse) bool { return len(s.Members) == 4 })
 }
-
-func TestMemberThatJoinsWithoutItsVersionCountsAsOld(t *testing.T) {
-	daemontest.Virtual(t, func(t *testing.T) {
-		p := daemontest.Start(t)
-		p.Join("c").Stop()
-		require.True(t, p.A.Daemon.CanRetain())
-		_, err := p.A.Daemon.Admit(link.Member{Name: "d", Key: "d"}, member.Host)
-		require.NoError(t, err)
-		require.False(t, p.A.Daemon.CanRetain())
-	})
-}

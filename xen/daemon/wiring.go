@@ -9,7 +9,6 @@ import (
 	"io"
 	"net"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"holdfast/engine/model"
@@ -260,9 +259,6 @@ func (p *parts) openManagement(cfg *Config) {
 		Shared: p.shared, Toolstack: p.toolstack, Hypervisor: cfg.Hypervisor, Screener: p.can.Screener, CPUMeter: p.can.CPUMeter,
 		Lister: p.can.Lister, Immovable: cfg.Hooks.Immovable, Root: cfg.machineRoot(), Health: p.health,
 		ToolstackChecker: p.can.Toolstack,
-		Replacing: func(id model.VMID) bool {
-			return slices.ContainsFunc(p.activity.Of(id), func(a activity.Activity) bool { return a.Phase.In(activity.Keeping | activity.Writing) })
-		},
 	})
 	p.activity = activity.New(activity.Config{
 		Node: p.node, Guests: p.guests, Inventory: p.inventory, Operations: p.operations, PoweringDown: func() bool { return p.power.GoingDown() },

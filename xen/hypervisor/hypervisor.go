@@ -133,7 +133,7 @@ type Machine struct {
 	Unsupported string `json:"unsupported,omitempty"`
 	// GuestFeatures are the CPU features of that guest, if it has a domain here: see FeatureReporter. The daemon says that too.
 	GuestFeatures string `json:"guestFeatures,omitempty"`
-	// DiskProperties means that its daemon honours the properties of disks. Earlier releases do not.
+	// DiskProperties is always set. Release efa71654 gives a host without it no disk with large sectors.
 	DiskProperties bool `json:"diskProperties,omitempty"`
 	// UEFI means that its UEFI guests get the firmware of the package holdfast-firmware, which needs no stored boot entries.
 	UEFI bool `json:"uefi,omitempty"`

@@ -17,7 +17,7 @@ import (
 //
 //	holdfast:machine?boot=3f9a…&mgmt=10.0.0.11:9470&a1=…
 //
-// So each handshake says which machine has the key, and older versions, which read only the key, are not disturbed.
+// So each handshake says which machine has the key.
 const (
 	machineScheme = "holdfast"
 	machineName   = "machine"

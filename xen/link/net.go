@@ -39,11 +39,9 @@ import (
 )
 
 // What a connection is for, negotiated by ALPN. An incompatible change gets a new number, and a release keeps speaking
-// at least one version of each protocol that the release before it speaks. Release 819dd6c already speaks
-// holdfast-messages/2 and holdfast-data/3, so version 1 of both serves only older builds.
+// at least one version of each protocol that the release before it speaks.
 const (
-	protocolBothWays = "holdfast-messages/2"
-	protocolMessages = "holdfast-messages/1" // one direction only
+	protocolMessages = "holdfast-messages/2" // the number 1 is retired
 	protocolSealed   = "holdfast-data/3"     // see sealed; the numbers 2 and 4 are retired
 	protocolData     = "holdfast-data/1"     // in TLS records
 	protocolStream   = "holdfast-stream/1"
@@ -54,7 +52,7 @@ const (
 
 // accepted are the protocols that a listener speaks, the preferred version first.
 var accepted = []string{
-	protocolBothWays, protocolMessages, protocolSealed, protocolData, protocolStream, protocolRecovery, protocolQuestion, protocolJoin,
+	protocolMessages, protocolSealed, protocolData, protocolStream, protocolRecovery, protocolQuestion, protocolJoin,
 }
 
 // Member is who can be talked with.
@@ -141,7 +139,7 @@ func (r route) protocols() []string {
 	if r.data {
 		return []string{protocolSealed, protocolData}
 	}
-	return []string{protocolBothWays, protocolMessages}
+	return []string{protocolMessages}
 }
 
 // Open listens on this member's addresses and begins to connect to the others. An address that the machine lacks is taken when it appears.

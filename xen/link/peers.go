@@ -36,6 +36,9 @@ var errContested = errors.New("another machine with its key may still be alive")
 // errUnlisted is the same before any machine was admitted for the member. That lasts for Config.Takeover at most.
 var errUnlisted = errors.New("its addresses are not those in the pool's log")
 
+// errUnnamed is the reason to hang up on a machine that could be a clone, because nothing tells it from another one with its key.
+var errUnnamed = errors.New("its certificate does not name its machine")
+
 // now is the clock of runner.Identity.
 func (n *Net) now() model.Time { return model.Time(time.Since(n.opened)) }
 
@@ -133,21 +136,20 @@ func (n *Net) admit(id model.NodeID, conn *tls.Conn) error {
 		return ErrStranger // it has this member's own key, or was replaced a moment ago
 	case p.revoked:
 		return &Refusal{Reason: Departed}
-	case !named: // an older version, whose machines cannot be told apart
-		p.identity, p.announced = runner.NewIdentity(n.now(), n.cfg.Takeover), [model.NumLinks]string{}
-	default:
-		switch p.identity.Claim(n.now(), machine, n.members[id].Addresses) {
-		case runner.Wait:
-			if _, held := p.identity.Holder(); !held {
-				return errUnlisted
-			}
-			return errContested
-		case runner.Refuse:
-			holder, _ := p.identity.Holder()
-			return &Refusal{Reason: Clone, Member: hostOf(holder), Refused: hostOf(machine)}
-		}
-		p.announced = machine.Addresses
+	case !named:
+		return errUnnamed
 	}
+	switch p.identity.Claim(n.now(), machine, n.members[id].Addresses) {
+	case runner.Wait:
+		if _, held := p.identity.Holder(); !held {
+			return errUnlisted
+		}
+		return errContested
+	case runner.Refuse:
+		holder, _ := p.identity.Holder()
+		return &Refusal{Reason: Clone, Member: hostOf(holder), Refused: hostOf(machine)}
+	}
+	p.announced = machine.Addresses
 	p.disconnect(&machine)
 	n.connect(id)
 	w := below(conn)

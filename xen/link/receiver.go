@@ -18,7 +18,7 @@ func (n *Net) receive(link model.Link, from model.NodeID, conn *tls.Conn) {
 	n.mu.Lock()
 	s := n.senders[route{to: from, link: link}]
 	n.mu.Unlock()
-	if s != nil && from < n.cfg.Self && conn.ConnectionState().NegotiatedProtocol == protocolBothWays {
+	if s != nil && from < n.cfg.Self && conn.ConnectionState().NegotiatedProtocol == protocolMessages {
 		below(conn).prioritize()
 		back := newOutlet(in, conn)
 		s.back.Store(back)

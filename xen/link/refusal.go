@@ -48,9 +48,8 @@ func (n *Net) refuse(from model.NodeID, conn *tls.Conn, why error) {
 	if refusal.Reason == Clone && n.cfg.Clone != nil {
 		n.cfg.Clone(from, *refusal)
 	}
-	state := conn.ConnectionState()
-	if _, named := machineOf(state.PeerCertificates[0]); !named || state.NegotiatedProtocol != protocolBothWays {
-		return // it would not understand, or does not read
+	if conn.ConnectionState().NegotiatedProtocol != protocolMessages {
+		return // it does not read messages
 	}
 	text, err := json.Marshal(refusal)
 	if err != nil || conn.SetDeadline(time.Now().Add(n.cfg.Silence)) != nil {

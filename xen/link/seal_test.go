@@ -208,8 +208,7 @@ func TestReleasedMemberSealsAlike(t *testing.T) {
 	require.Equal(t, released, slices.Concat(recorded(t, messages...)...))
 }
 
-// TestReleasedMemberAgreesOnProtocols: the lists are those of release 819dd6c, which prefers a version of the data protocol
-// that is retired.
+// TestReleasedMemberAgreesOnProtocols: the lists are those of release efa71654.
 func TestReleasedMemberAgreesOnProtocols(t *testing.T) {
 	a, b := twoEnds(t)
 	b.open(t)
@@ -218,7 +217,7 @@ func TestReleasedMemberAgreesOnProtocols(t *testing.T) {
 		released []string
 		want     string
 	}{
-		{to: 2, link: model.LinkA1, data: true}: {[]string{"holdfast-data/4", "holdfast-data/3", "holdfast-data/1"}, "holdfast-data/3"},
+		{to: 2, link: model.LinkA1, data: true}: {[]string{"holdfast-data/3", "holdfast-data/1"}, "holdfast-data/3"},
 		{to: 2, link: model.LinkA1}:             {[]string{"holdfast-messages/2", "holdfast-messages/1"}, "holdfast-messages/2"},
 	} {
 		conn, err := n.dial(t.Context(), r, b.Members[2].Addresses[model.LinkA1], c.released...)

@@ -206,7 +206,7 @@ func (s *sender) serve(conn *tls.Conn) {
 
 	// Reading notices at once that the connection has ended. Otherwise the next message would, and be lost.
 	ended := make(chan struct{})
-	bothWays := conn.ConnectionState().NegotiatedProtocol == protocolBothWays
+	bothWays := conn.ConnectionState().NegotiatedProtocol == protocolMessages
 	s.n.group.Go(func() {
 		defer close(ended)
 		if bothWays {

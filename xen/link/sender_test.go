@@ -235,24 +235,6 @@ func TestEitherConnectionMayEnd(t *testing.T) {
 	talk(t, a, b, first, second, 2)
 }
 
-// TestOlderMemberIsSentNothingBack: it takes whatever comes over its own connection for a farewell.
-func TestOlderMemberIsSentNothingBack(t *testing.T) {
-	a, b := twoEnds(t)
-	reached := a.Members[2]
-	a.Members = map[model.NodeID]Member{1: a.Members[1], 2: {Key: reached.Key}} // so it does not connect by itself
-	first, second := a.open(t), b.open(t)
-	conn, err := first.dial(t.Context(), route{to: 2, link: model.LinkA1}, reached.Addresses[model.LinkA1], protocolMessages)
-	require.NoError(t, err)
-	defer conn.Close()
-	out := newRecords(conn, largest)
-	require.NoError(t, out.put(packet{fields: Encode(nil, &model.Message{Kind: model.MsgBarrier, From: 1, To: 2, ID: 7})}))
-	require.NoError(t, out.flush())
-	require.EqualValues(t, 7, next(t, b.heard))
-	wayOf(t, second, 1, false)
-	second.Send(model.LinkA1, &model.Message{Kind: model.MsgAck, From: 2, To: 1, ID: 8}, true)
-	require.EqualValues(t, 8, next(t, a.heard))
-}
-
 func TestHeartbeatCarriesTheEarlierIndex(t *testing.T) {
 	sent := &model.Message{Kind: model.MsgHeartbeat, SubjectPosition: model.Position{Term: 7, Index: 13}, EarlierIndex: 20}
 	received, err := Decode(Encode(nil, sent))

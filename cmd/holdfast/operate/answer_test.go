@@ -111,9 +111,12 @@ func TestWhoWaitsHearsWhatIsToDo(t *testing.T) {
 	t.Parallel()
 	const todo = "the copy of db on b cannot be used: no space left on device"
 	member := &scripted{
-		wait:   errors.New("the daemon is just ending"),
-		status: &v1.StatusResponse{ToDo: []string{todo, "the copy of web on b cannot be used"}, Vms: []*v1.VM{{Name: "db", State: v1.VM_ONE_COPY, Level: "ha"}}},
-		do:     func(*v1.DoRequest) (*v1.DoResponse, error) { return &v1.DoResponse{State: v1.DoResponse_DONE}, nil },
+		wait: errors.New("the daemon is just ending"),
+		status: &v1.StatusResponse{
+			ToDoItems: []*v1.ToDo{{Vm: "db", Text: todo}, {Vm: "web", Text: "the copy of web on b cannot be used"}},
+			Vms:       []*v1.VM{{Name: "db", State: v1.VM_ONE_COPY, Level: "ha"}},
+		},
+		do: func(*v1.DoRequest) (*v1.DoResponse, error) { return &v1.DoResponse{State: v1.DoResponse_DONE}, nil },
 	}
 	member.news.Store(3)
 	_, said, code := holdfast(t, member.serve(t), "protect", "db", "ha")

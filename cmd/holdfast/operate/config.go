@@ -18,7 +18,6 @@ import (
 
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/xlcfg"
 )
 
 const configHelp = `Shows the configuration of a protected VM and its pending changes, or changes it. A change takes effect at the next
@@ -207,7 +206,6 @@ func (o *ordering) showConfig(ctx context.Context, vm string, pending bool) erro
 	if pending {
 		text = cmp.Or(config.Pending, text)
 	}
-	text, _ = xlcfg.Compact(text) // an earlier release sends overridden lines too
 	fmt.Fprintln(o.Out, strings.TrimRight(text, "\n"))
 	if config.Redacted {
 		fmt.Fprintln(o.Err, "\nComments and values that may be secret are shown to administrators only.")
@@ -225,8 +223,7 @@ func (o *ordering) configure(ctx context.Context, r *v1.DoRequest, confirm strin
 	change := r.GetConfigure()
 	answer, err := o.give(ctx, r)
 	if err == nil && answer.Code == "NOT_CONFIRMED" {
-		consequence := cmp.Or(answer.Impact, answer.Text) // an earlier release has only the text
-		if r.Confirm, err = o.confirm(ctx, change.Vm, confirm, consequence); err != nil {
+		if r.Confirm, err = o.confirm(ctx, change.Vm, confirm, answer.Impact); err != nil {
 			return err
 		}
 		if err := o.revision(ctx, r, change.Vm); err != nil {

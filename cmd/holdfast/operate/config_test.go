@@ -296,7 +296,7 @@ func TestConfigSurvivesTheDeathOfADaemon(t *testing.T) {
 
 func TestConfigRefusals(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
-		g := newDiskGuest(t, startDowngradable(t), "ft")
+		g := newDiskGuest(t, daemontest.Start(t), "ft")
 		for want, args := range map[string]string{
 			"for db, which would need 4133 MiB": "memory=4G",
 			"checkpoints do not support":        "maxmem=2",
@@ -321,11 +321,6 @@ func TestConfigRefusals(t *testing.T) {
 		succeeds(t, g.A, "config", "db", "vcpus=2")
 		require.Contains(t, succeeds(t, g.A, "config", "db", "--discard"), "were discarded")
 		require.False(t, find(g.A.Status(), "db").ConfigPending)
-
-		g.W.Protocol = model.Protocol7
-		restart(g.W)
-		require.Eventually(t, func() bool { return memberNamed(g.A.Status(), "w").Protocol == 7 }, time.Minute, 100*time.Millisecond)
-		require.Contains(t, isRefused(t, g.A, "config", "db", "vcpus=2"), "w runs an earlier release")
 	})
 }
 

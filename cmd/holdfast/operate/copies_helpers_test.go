@@ -10,7 +10,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
 )
@@ -49,13 +48,4 @@ func (s twoSites) regainSite() {
 
 func cannotCreateDomains(m *daemontest.Member) {
 	m.Host.Load(func(string) error { return errors.New("xl create has failed") })
-}
-
-// startDowngradable starts a pool whose witness speaks protocol 9, so that adding a VM writes nothing that an earlier release cannot read.
-func startDowngradable(t *testing.T) *daemontest.Pool {
-	p := daemontest.Start(t)
-	p.W.Protocol = model.Protocol9
-	restart(p.W)
-	p.A.Await(func(s *v1.StatusResponse) bool { return memberNamed(s, "w").Protocol == uint32(model.Protocol9) })
-	return p
 }

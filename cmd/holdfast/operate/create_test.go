@@ -119,6 +119,22 @@ func TestChangeDisc(t *testing.T) {
 	})
 }
 
+// a has not heard the witness since its daemon started. The definition and the pending change are still written together.
+func TestChangeDiscWhileTheWitnessIsAway(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		g, disc := createdGuest(t, "ha", "--iso", saveDisc(t, "install.iso")), saveDisc(t, "drivers.iso")
+		succeeds(t, g.A, "config", "db", "vcpus=2")
+		g.W.PowerOff()
+		restart(g.A)
+		time.Sleep(10 * time.Second)
+
+		require.Contains(t, succeeds(t, g.A, "disc", "db", disc), "db has the disc "+disc)
+		pending := succeeds(t, g.A, "config", "db", "--pending")
+		require.Contains(t, pending, "vcpus = 2")
+		require.Contains(t, pending, disc)
+	})
+}
+
 func TestReboot(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
 		g := newDiskGuest(t, daemontest.Start(t), "ft")

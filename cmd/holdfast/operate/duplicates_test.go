@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -40,7 +39,7 @@ func createOnBothHosts(t *testing.T, p *daemontest.Pool) (refused []*daemontest.
 	return refused
 }
 
-// The hosts have not heard the witness since they started, and know its protocol only from the log.
+// The hosts have not heard the witness since they started.
 func TestSimultaneousCreatesWhileTheWitnessIsAway(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
 		p := daemontest.Start(t)
@@ -58,36 +57,6 @@ func TestSimultaneousCreatesWhileTheWitnessIsAway(t *testing.T) {
 			return err == nil && len(files) == 0 && len(s.Vms) == 1
 		})
 	})
-}
-
-func TestDuplicateNameOfAMixedPoolCanBeResolved(t *testing.T) {
-	for _, command := range []string{"forget db --force", "forget db@2 --force", "delete db", "delete db@2"} {
-		daemontest.RunVirtual(t, command, func(t *testing.T) {
-			p := daemontest.Start(t)
-			p.W.Stop()
-			p.W.Protocol = model.Protocol9
-			p.W.Start()
-			time.Sleep(10 * time.Second)
-			require.Empty(t, createOnBothHosts(t, p), "the witness could not apply an exclusive command")
-			p.W.Await(func(s *v1.StatusResponse) bool { return s.Majority && len(s.Vms) == 2 })
-
-			p.W.Protocol = 0
-			for _, m := range []*daemontest.Member{p.W, p.A, p.B} {
-				m.Stop()
-				m.Start()
-				time.Sleep(10 * time.Second)
-				require.Contains(t, m.AwaitToDo("DUPLICATE", "", "").Text, "two VMs are named db. Commands know the second one as db@2")
-				require.False(t, m.Status().Redundant)
-			}
-			words := strings.Fields(command)
-			succeeds(t, p.A, "stop", words[1])
-			time.Sleep(10 * time.Second)
-			require.NoDirExists(t, p.B.Copies("db.released"), "one VM has displaced the copy of the other")
-			require.NotContains(t, succeeds(t, p.A, append(words, "--confirm", words[1])...), "Not deleted")
-			awaitRedundantDB(p.A)
-			require.NotContains(t, succeeds(t, p.A, "status"), "two VMs")
-		})
-	}
 }
 
 func TestPendingDiskReservesItsDevice(t *testing.T) {

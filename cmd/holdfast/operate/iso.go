@@ -126,14 +126,12 @@ func findDisc(ctx context.Context, discs rpc.DiscsClient, key string) (*v1.Disc,
 func (a *asking) discPath(ctx context.Context, name string) (string, error) {
 	if name != "" && !strings.Contains(name, "/") {
 		list, err := a.discs().List(ctx, connect.NewRequest(&v1.ListDiscsRequest{}))
-		switch {
-		case err == nil:
-			if image := a.chooseDisc(list.Msg.Discs, name); image != nil {
-				return image.Path, nil
-			}
-		case connect.CodeOf(err) != connect.CodeUnimplemented:
+		if err != nil {
 			a.noteUnchanged(nil)
 			return "", a.failed(ctx, err)
+		}
+		if image := a.chooseDisc(list.Msg.Discs, name); image != nil {
+			return image.Path, nil
 		}
 	}
 	if name == "" || a.remote != nil {

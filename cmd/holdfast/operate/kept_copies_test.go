@@ -11,7 +11,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
 )
@@ -109,19 +108,16 @@ func overrideForgetsThatBWasReplaced(s twoSites, before, after int) (d *daemonte
 // The write intent of a was cleared when d was attached, so it does not say what b lacks.
 func TestFormerHomeThatAnOverrideBringsBackIsFullyResynced(t *testing.T) {
 	t.Parallel()
-	for name, protocol := range map[string]uint8{"with records": model.Protocol9, "b runs a release without records": model.Protocol8} {
-		daemontest.RunVirtual(t, name, func(t *testing.T) {
-			s := twoSitesOf(t, startDowngradable(t))
-			d := overrideForgetsThatBWasReplaced(s, diskBlocks, 0)
-			s.B.Protocol = protocol
-			for _, m := range []*daemontest.Member{s.A, d, s.W, s.B} { // b last, or it might hear that it was replaced
-				m.PowerOn()
-				time.Sleep(5 * time.Second)
-			}
-			awaitRedundantDB(s.A)
-			require.Equal(t, blocks{"B": diskBlocks}, s.holds(s.copyOn(s.B)))
-		})
-	}
+	daemontest.Virtual(t, func(t *testing.T) {
+		s := newTwoSites(t)
+		d := overrideForgetsThatBWasReplaced(s, diskBlocks, 0)
+		for _, m := range []*daemontest.Member{s.A, d, s.W, s.B} { // b last, or it might hear that it was replaced
+			m.PowerOn()
+			time.Sleep(5 * time.Second)
+		}
+		awaitRedundantDB(s.A)
+		require.Equal(t, blocks{"B": diskBlocks}, s.holds(s.copyOn(s.B)))
+	})
 }
 
 // a never wrote alone, and still has writes that b lacks.

@@ -148,28 +148,6 @@ func TestHostShutdownWaitsForEveryGuest(t *testing.T) {
 	})
 }
 
-func TestPreviewWithAnEarlierRelease(t *testing.T) {
-	daemontest.Virtual(t, func(t *testing.T) {
-		p := daemontest.Start(t)
-		p.W.Protocol = model.Protocol8
-		restart(p.W)
-		protectOnA(p, "db", "ha", "")
-		require.Contains(t, succeeds(t, p.B, "migrate", "db", "--dry-run"), "db cannot migrate live, because w runs an earlier release.")
-		p.W.Stop()
-		p.B.Await(func(s *v1.StatusResponse) bool { return inState(s, "w", v1.Member_SILENT) })
-		require.Contains(t, succeeds(t, p.B, "migrate", "db", "--dry-run"), "earlier release")
-
-		p.W.Start()
-		p.A.Protocol = model.Protocol8
-		restart(p.A)
-		awaitRedundantOn(p, "db", "a")
-		require.Contains(t, succeeds(t, p.B, "migrate", "db", "--dry-run"), "as after a power cut, because a runs an earlier release")
-		_, errs, code := holdfast(t, p.B.Socket, "migrate", "db", "--live")
-		require.Equal(t, exitUsage, code)
-		require.Contains(t, errs, "need this release")
-	})
-}
-
 // TestPreviewAsksForTheTargetsMemory: nobody has asked this member for the status since the memory was taken.
 func TestPreviewAsksForTheTargetsMemory(t *testing.T) {
 	for command, name := range map[string]string{"migrate": "db", "maintain": "a"} {

@@ -97,8 +97,6 @@ func (o *ordering) dropTwins(ctx context.Context, host string) error {
 	for {
 		answer, err := o.client().Do(ctx, connect.NewRequest(r))
 		switch {
-		case connect.CodeOf(err) == connect.CodeUnimplemented: // an earlier release keeps them
-			return nil
 		case err != nil:
 			return o.interrupted(ctx, err, exitUnfinished, host+" may still have twins")
 		case answer.Msg.State == v1.DoResponse_DONE:

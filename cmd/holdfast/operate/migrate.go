@@ -29,18 +29,12 @@ A guest that cannot migrate live is shut down and booted there. --dry-run says w
 			case shutdown:
 				r.Method = v1.Migration_SHUTDOWN
 			}
-			if live || shutdown || to == "" && o.whenReady {
+			if to == "" && o.whenReady { // whoever else moves it meanwhile, the repeated order does not move it back
 				status, err := o.status(cmd.Context())
 				if err != nil {
 					return err
 				}
-				v := find(status, r.Vm)
-				if (live || shutdown) && mayIgnoreMethod(v) {
-					return &Exit{exitUsage, fmt.Sprintf("--live and --shutdown need this release on %s and on %s, the host of %s", status.By, v.RunsOn, v.Name)}
-				}
-				if to == "" && o.whenReady { // whoever else moves it meanwhile, the repeated order does not move it back
-					r.To = v.OtherCopy
-				}
+				r.To = find(status, r.Vm).OtherCopy
 			}
 			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Migrate{Migrate: r}})
 		},
@@ -50,11 +44,6 @@ A guest that cannot migrate live is shut down and booted there. --dry-run says w
 	cmd.Flags().BoolVar(&live, "live", false, "refuse if the guest cannot migrate live")
 	cmd.Flags().BoolVar(&shutdown, "shutdown", false, "shut the guest down and boot it there, even if it could migrate live")
 	return cmd
-}
-
-// mayIgnoreMethod reports whether a VM runs, and nobody says how it would move. An earlier release would stop it without a shutdown.
-func mayIgnoreMethod(v *v1.VM) bool {
-	return v.Migration == nil && v.Level != "ft" && v.OtherCopy != "" && (v.State == v1.VM_REDUNDANT || v.State == v1.VM_ONE_COPY)
 }
 
 // printMigration says why a VM cannot migrate live.

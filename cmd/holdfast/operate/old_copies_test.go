@@ -11,7 +11,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
 )
@@ -214,45 +213,6 @@ func TestOldCopyRetainsAnUnreachableHost(t *testing.T) {
 	})
 }
 
-func TestOldCopyPreventsLeaveBesideAnEarlierRelease(t *testing.T) {
-	daemontest.Virtual(t, func(t *testing.T) {
-		s := newStalledMove(t, func(g *diskGuest) {
-			g.W.Protocol = model.Protocol10
-			restart(g.W)
-			g.A.Await(func(s *v1.StatusResponse) bool { return memberNamed(s, "w").Protocol == uint32(model.Protocol10) })
-			require.Contains(t, agrees(t, g.A, exitRefused, "leave", "b"), "runs an earlier release")
-			byMoveCopy(g)
-		})
-		require.Contains(t, agrees(t, s.A, exitRefused, "leave", "b"), "runs an earlier release")
-		s.mend()
-		awaitNoCopy(s.A, s.B)
-		time.Sleep(3 * time.Second) // b publishes that
-		succeeds(t, s.A, "leave", "b")
-		awaitLeft(s.W, "b")
-	})
-}
-
-// The earlier release calls a copy complete even if it has bad blocks.
-func TestOldCopyStaysUntilASuccessorReportsBadBlocks(t *testing.T) {
-	daemontest.Virtual(t, func(t *testing.T) {
-		s := newStalledMove(t, byMoveCopy)
-		for _, m := range []*daemontest.Member{s.A, s.C} {
-			m.Protocol = model.Protocol10
-			restart(m)
-			time.Sleep(5 * time.Second)
-		}
-		s.mend()
-		awaitRedundantDB(s.B)
-		time.Sleep(10 * time.Second)
-		require.FileExists(t, s.copyOn(s.B))
-		require.Contains(t, twoSites{diskGuest: s.diskGuest}.statusOfDB(s.W), "the release on a and c does not report bad blocks")
-		require.Contains(t, agrees(t, s.W, exitRefused, "leave", "b"), "or at least one of a and c, because its old copy of db is kept until then")
-		s.C.Protocol = model.NewestProtocol()
-		restart(s.C)
-		awaitNoCopy(s.A, s.B)
-	})
-}
-
 // The old copy is on the VM's own device, and somebody has taken that for free.
 func TestOldCopyOnAPartlyOverwrittenDeviceIsNotStartedUnasked(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
@@ -277,25 +237,6 @@ func TestOldCopyOnAPartlyOverwrittenDeviceIsNotStartedUnasked(t *testing.T) {
 		succeeds(t, g.W, forceStart...)
 		awaitGuestOn(g.A)
 		require.Equal(t, blocks{"W": overwritten, "A": diskBlocks - overwritten}, g.reads(g.A))
-	})
-}
-
-func TestDeadHostOfAnEarlierReleaseCanLeave(t *testing.T) {
-	daemontest.Virtual(t, func(t *testing.T) {
-		s := newStalledMove(t, func(g *diskGuest) {
-			g.B.Protocol = model.Protocol10
-			restart(g.B)
-			g.A.Await(func(s *v1.StatusResponse) bool { return memberNamed(s, "b").Protocol == uint32(model.Protocol10) })
-			g.B.PowerOff()
-			awaitSilent(g.A, "b")
-			_, errs, code := holdfast(t, g.A.Socket, "leave", "b", "--within", "15s")
-			require.Equal(t, exitUnfinished, code, errs)
-			require.Contains(t, errs, "does not have every block yet")
-		})
-		s.mend()
-		s.A.Await(isRedundant)
-		time.Sleep(2 * time.Second)
-		require.Regexp(t, `remove b from the pool +succeeded`, succeeds(t, s.A, "operations"))
 	})
 }
 

@@ -31,7 +31,7 @@ func operationsCommand(t Terminal) *cobra.Command {
 			}
 			a.printOperations(r.Msg.Operations...)
 			for _, member := range r.Msg.Unreachable {
-				fmt.Fprintf(a.Err, "%s is unreachable or runs an earlier release, so its operations may be missing.\n", member)
+				fmt.Fprintf(a.Err, "%s is unreachable, so its operations may be missing.\n", member)
 			}
 			return nil
 		},

@@ -75,25 +75,20 @@ func testMemoryIsReservedForFailover(t *testing.T) {
 	})
 }
 
-func TestExistingPoolGetsItsCapacities(t *testing.T) {
-	daemontest.Virtual(t, testExistingPoolGetsItsCapacities)
+func TestHostsPublishTheirCapacities(t *testing.T) {
+	daemontest.Virtual(t, testHostsPublishTheirCapacities)
 }
 
-func testExistingPoolGetsItsCapacities(t *testing.T) {
-	p := startDowngradable(t)
+func testHostsPublishTheirCapacities(t *testing.T) {
+	p := daemontest.Start(t)
 	p.A.Protect("db", "ha")
-	p.B.Protocol = model.Protocol7
-	restart(p.B)
-	p.A.Await(func(s *v1.StatusResponse) bool { return s.Members[1].Protocol == uint32(model.Protocol7) })
 	setFree(p.A, 1000)
 	setFree(p.B, 2000)
 	restart(p.A)
-	require.Contains(t, isRefused(t, p.A, "set", "a", "site=north"), "b runs an earlier release")
 	time.Sleep(6 * time.Second)
-	require.Zero(t, p.A.Status().Members[0].CapacityBytes)
 
 	var writes atomic.Int32
-	p.B.Protocol, p.B.Hooks.Effect = 0, func(e *model.Effect) {
+	p.B.Hooks.Effect = func(e *model.Effect) {
 		if e.Kind == model.EffectNotify && e.Notice.Kind == model.NoticeDocument {
 			writes.Add(1)
 		}

@@ -10,7 +10,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"holdfast/engine/model"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
@@ -288,7 +287,7 @@ func (s twoSites) hostOfDB() *daemontest.Member {
 func TestRecoveryRefusals(t *testing.T) { daemontest.Virtual(t, testRecoveryRefusals) }
 
 func testRecoveryRefusals(t *testing.T) {
-	s := twoSitesOf(t, startDowngradable(t))
+	s := newTwoSites(t)
 	add := func(args ...string) []string { return append([]string{"recovery", "add", "db"}, args...) }
 	for _, c := range []struct {
 		args []string
@@ -319,10 +318,6 @@ func testRecoveryRefusals(t *testing.T) {
 	s.C.Host.Fail(inmemory.Preparing, 0)
 	s.C.Host.Change(func(m *hypervisor.Machine) { m.Free = 1 << 20 })
 	require.Contains(t, succeeds(t, s.A, add("--on", "c", "--dry-run")...), "c has 1 MiB of free memory")
-	s.C.Protocol = model.Protocol7
-	restart(s.C)
-	hearsAll(s.A)
-	require.Contains(t, isRefused(t, s.A, add("--on", "c")...), "c runs an earlier release, which has no recovery copies.")
 	require.Nil(t, find(s.A.Status(), "db").Recovery)
 }
 

@@ -10,7 +10,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
 	guests "holdfast/xen/hypervisor/memory"
@@ -25,8 +24,7 @@ type disklessGuest struct {
 	stored  byte   // on its disk
 }
 
-// newDisklessGuest starts one. b speaks the given protocol, or with 0 the newest.
-func newDisklessGuest(t *testing.T, protocol uint8) *disklessGuest {
+func newDisklessGuest(t *testing.T) *disklessGuest {
 	g := &disklessGuest{Pool: daemontest.Start(t), t: t}
 	g.A.Devices = hookedDevices(func(string, int64) error {
 		if g.failing.Load() {
@@ -34,7 +32,6 @@ func newDisklessGuest(t *testing.T, protocol uint8) *disklessGuest {
 		}
 		return nil
 	})
-	g.B.Protocol = protocol
 	restart(g.A)
 	restart(g.B)
 	time.Sleep(5 * time.Second)
@@ -63,7 +60,7 @@ func (g *disklessGuest) continuesOn(m *daemontest.Member) {
 func TestGuestWithFailedDiskMigratesLive(t *testing.T) {
 	for _, command := range []string{"migrate db", "migrate db --live", "maintain a", "maintain --until-boot"} {
 		daemontest.RunVirtual(t, command, func(t *testing.T) {
-			g := newDisklessGuest(t, 0)
+			g := newDisklessGuest(t)
 			require.Regexp(t, "db migrates live|These migrate live", succeeds(t, g.A, append(strings.Fields(command), "--dry-run")...))
 			succeeds(t, g.A, strings.Fields(command)...)
 			g.continuesOn(g.B)
@@ -74,7 +71,7 @@ func TestGuestWithFailedDiskMigratesLive(t *testing.T) {
 func TestGuestWithFailedDiskSurvivesAFailedMigration(t *testing.T) {
 	for _, step := range []guests.Operation{guests.Writing, guests.Configuring} {
 		daemontest.RunVirtual(t, string(step), func(t *testing.T) {
-			g := newDisklessGuest(t, 0)
+			g := newDisklessGuest(t)
 			g.B.Host.Fail(step, 1000)
 			_, errs, code := holdfast(t, g.W.Socket, "migrate", "db")
 			require.NotZero(t, code)
@@ -91,18 +88,6 @@ func TestGuestWithFailedDiskSurvivesAFailedMigration(t *testing.T) {
 			g.continuesOn(g.A)
 		})
 	}
-}
-
-func TestGuestWithFailedDiskShutsDownForAnEarlierRelease(t *testing.T) {
-	daemontest.Virtual(t, func(t *testing.T) {
-		g := newDisklessGuest(t, model.Protocol10)
-		const why = "its copy on a is out of sync, and b runs an earlier release"
-		require.Contains(t, succeeds(t, g.W, "migrate", "db", "--dry-run"), why)
-		require.Contains(t, isRefused(t, g.W, "migrate", "db", "--live"), why)
-		succeeds(t, g.W, "migrate", "db")
-		g.count = 0
-		g.continuesOn(g.B)
-	})
 }
 
 func TestGuestWithRedirectedNetworkMigratesLive(t *testing.T) {

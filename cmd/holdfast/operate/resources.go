@@ -11,7 +11,7 @@ import (
 
 // printVMResources prints what a VM has, other than its disks.
 func (a *asking) printVMResources(v *v1.VM) {
-	if v.Vcpus > 0 { // else the daemon is of an earlier release
+	if v.Vcpus > 0 { // else its configuration is not known
 		a.table([][]string{{"MEMORY", "VCPUS", "CPU LOAD"}, vmResources(v)})
 	}
 	nics := [][]string{{"NIC", "MAC", "BRIDGE", "VLAN"}}

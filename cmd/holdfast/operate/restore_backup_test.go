@@ -110,13 +110,10 @@ func testBackupOfSmallerDisks(t *testing.T) {
 	}
 }
 
-// With an earlier release on its other host, a stopped VM is not resynced, so nothing opens its copy to complete the growth.
+// At level none, a stopped VM is not resynced, so nothing opens its copy to complete the growth.
 func TestRestoreIsRefusedUntilAGrowthIsComplete(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
-		p := daemontest.Start(t)
-		p.B.Protocol = model.Protocol8
-		restart(p.B)
-		g, backup := backedUpGuest(t, p, "ha")
+		g, backup := backedUpGuest(t, daemontest.Start(t), "none")
 		require.NoError(t, os.Truncate(g.image, 2*diskBlocks*blockBytes))
 		succeeds(t, g.A, "grow", "db")
 		before := g.holds(g.image)

@@ -2,7 +2,6 @@ package operate
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -20,7 +19,6 @@ import (
 
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/api/holdfast/v1/holdfastv1connect"
 	"holdfast/xen/daemon/daemontest"
 )
 
@@ -287,59 +285,5 @@ func TestRestartDaemonChecksForItself(t *testing.T) {
 		require.Subset(t, []string{"", "BUSY"}, codes)
 		require.GreaterOrEqual(t, strings.Count(strings.Join(codes, " "), "BUSY"), 2)
 		time.Sleep(settleTime) // for the one that may have won
-	})
-}
-
-// released shows the members of version 1.0 as the first release does, which knows neither installed versions nor the order. The lab's
-// TestUpgradeOnStockHosts has the real one.
-type released struct{ holdfastv1connect.PoolClient }
-
-func (c released) Status(ctx context.Context, q *connect.Request[v1.StatusRequest]) (*connect.Response[v1.StatusResponse], error) {
-	r, err := c.PoolClient.Status(ctx, q)
-	if err != nil {
-		return nil, err
-	}
-	old := memberNamed(r.Msg, r.Msg.By).Version == "1.0"
-	for _, m := range r.Msg.Members {
-		if old || m.Version == "1.0" {
-			m.InstalledVersion, m.Boot = "", ""
-		}
-	}
-	return r, nil
-}
-
-func TestUpgradeFromTheFirstRelease(t *testing.T) {
-	daemontest.Virtual(t, func(t *testing.T) {
-		ms := startMachines(t)
-		ms.install("1.1", ms.all()...)
-		on := func(m *daemontest.Member, args ...string) (string, int) {
-			var out bytes.Buffer
-			cmd := upgradeCommand(Terminal{
-				Out: &out, Err: &out, Dial: func(string) holdfastv1connect.PoolClient { return released{daemontest.Client(m.Socket)} },
-				Installed: m.Installed, Restart: func(context.Context) error { ms.restart(m); return nil },
-			})
-			cmd.SetArgs(append([]string{}, args...))
-			cmd.SilenceErrors, cmd.SilenceUsage = true, true
-			err := cmd.ExecuteContext(t.Context())
-			t.Logf("%s$ holdfast upgrade %s\n%s", m.Name(), args, &out)
-			if exit, is := errors.AsType[*Exit](err); is {
-				return out.String(), exit.Code
-			}
-			require.NoError(t, err)
-			return out.String(), 0
-		}
-		out, code := on(ms.B)
-		require.Equal(t, exitUnfinished, code)
-		require.Contains(t, out, "Next:  sudo holdfast upgrade w\n")
-		require.Empty(t, ms.restarts())
-		out, code = on(ms.W)
-		require.Equal(t, exitUnfinished, code)
-		require.Contains(t, out, "Next:  sudo holdfast upgrade a\n")
-		out, code = on(ms.A, "a")
-		require.Zero(t, code)
-		require.Contains(t, out, "To continue with b")
-		_, code = on(ms.B, "b")
-		require.Zero(t, code)
-		require.Equal(t, []string{"w", "a", "b"}, ms.restarts())
 	})
 }

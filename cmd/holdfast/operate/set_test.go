@@ -21,7 +21,7 @@ import (
 func TestLatencyTarget(t *testing.T) { daemontest.Virtual(t, testLatencyTarget) }
 
 func testLatencyTarget(t *testing.T) {
-	p := startDowngradable(t)
+	p := daemontest.Start(t)
 	p.A.Protect("db", "ha")
 	p.W.Await(func(s *v1.StatusResponse) bool { return len(s.Vms) == 1 && s.Redundant })
 	target := func() uint32 { return p.W.Status().Vms[0].LatencyTargetMs }
@@ -35,12 +35,6 @@ func testLatencyTarget(t *testing.T) {
 	require.Contains(t, succeeds(t, p.W, "set", "db", "latency-target=1s", "--json"), `"DONE"`)
 	require.Contains(t, isRefused(t, p.W, "set", "db", "latency-target=1001"), "from 1 to 1000 ms")
 	require.Contains(t, isRefused(t, p.W, "set", "dbb", "latency-target=5"), "Did you mean db?")
-
-	p.B.Stop()
-	p.B.Protocol = model.Protocol6
-	p.B.Start()
-	p.W.Await(func(s *v1.StatusResponse) bool { return s.Members[1].Protocol == uint32(model.Protocol6) })
-	require.Contains(t, isRefused(t, p.W, "set", "db", "latency-target=5"), "b runs an earlier release")
 	require.EqualValues(t, 1000, target())
 	succeeds(t, p.W, "set", "db", "latency-target=auto")
 	require.Zero(t, target())
@@ -177,30 +171,6 @@ func TestSimultaneousSetsKeepAllTheirKeys(t *testing.T) {
 		})
 		require.Contains(t, succeeds(t, p.B, "policies"), "start-order = 3")
 	})
-}
-
-func TestSeveralKeysWithAnEarlierRelease(t *testing.T) {
-	daemontest.Virtual(t, testSeveralKeysWithAnEarlierRelease)
-}
-
-func testSeveralKeysWithAnEarlierRelease(t *testing.T) {
-	p := daemontest.Start(t)
-	p.W.Protocol = model.Protocol8
-	restart(p.W)
-	p.A.Protect("db", "ha")
-	p.A.Await(func(s *v1.StatusResponse) bool { return s.Members[2].Protocol == uint32(model.Protocol8) })
-
-	set := []string{"set", "db", "group=clinic", "latency-target=5ms", "checkpoint-method=cooperative"}
-	require.Contains(t, succeeds(t, p.A, append(set, "--dry-run")...), "w may run an earlier release, so the keys are stored one after the other")
-	succeeds(t, p.A, set...)
-	p.W.Await(func(s *v1.StatusResponse) bool {
-		return len(s.Vms) == 1 && s.Vms[0].Group == "clinic" && s.Vms[0].LatencyTargetMs == 5 && s.Vms[0].CheckpointMethod == "cooperative"
-	})
-	succeeds(t, p.W, "set", "db", "group=none", "latency-target=auto")
-
-	require.Contains(t, isRefused(t, p.A, "settings", "alert.after=5m", "failure-detection=1s"), "a command of its own")
-	require.Equal(t, "failure-detection=2000ms\n", succeeds(t, p.A, "settings"))
-	succeeds(t, p.A, "settings", "alert.after=5m", "failure-detection=default")
 }
 
 func TestMalformedSettings(t *testing.T) {

@@ -155,16 +155,13 @@ func asPEM(data []byte) ([]byte, error) {
 	return data, nil
 }
 
-// checkKeys refuses keys that the daemon does not have. An earlier release would ignore them.
+// checkKeys refuses keys that the daemon does not have.
 func (a *asking) checkKeys(ctx context.Context, values map[string]string) error {
 	s, err := a.status(ctx)
 	if err != nil {
 		return err
 	}
 	known := s.Settings.GetValues()
-	if len(known) == 0 {
-		return &Exit{exitUsage, "the daemon is older than this program and has no setting but failure-detection; upgrade it"}
-	}
 	for _, key := range slices.Sorted(maps.Keys(values)) {
 		if _, is := known[key]; !is {
 			return fmt.Errorf("there is no setting %q; use failure-detection, %s", key, strings.Join(slices.Sorted(maps.Keys(known)), ", "))
@@ -178,10 +175,7 @@ func (a *asking) showSettings(ctx context.Context, all bool) error {
 	if err != nil {
 		return err
 	}
-	if s.Settings == nil {
-		return &Exit{exitUsage, "the daemon is older than this program and has no pool settings; upgrade it"}
-	}
-	values := s.Settings.Values
+	values := s.Settings.GetValues()
 	maps.DeleteFunc(values, func(key, _ string) bool { return !all && !slices.Contains(s.Settings.Customized, key) })
 	if a.json {
 		// Unlike printJSON, this leaves empty fields out: a pool that uses no other setting prints what earlier releases did.

@@ -9,7 +9,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
 	guests "holdfast/xen/hypervisor/memory"
@@ -75,19 +74,6 @@ func testStopSooner(t *testing.T) {
 	g.B.Await(func(s *v1.StatusResponse) bool { return find(s, "db").Ending })
 	require.Contains(t, succeeds(t, g.B, "stop", "db", "--timeout", "0", "--within", "45s"), "was powered off")
 	require.Contains(t, isRefused(t, g.B, "stop", "db", "--timeout", "0"), "db is switched off")
-}
-
-// TestStopOnAnEarlierRelease: what its host would ignore is refused.
-func TestStopOnAnEarlierRelease(t *testing.T) { daemontest.Virtual(t, testStopOnAnEarlierRelease) }
-
-func testStopOnAnEarlierRelease(t *testing.T) {
-	p := daemontest.Start(t)
-	p.A.Protocol = model.Protocol6
-	restart(p.A)
-	g := newDiskGuest(t, p, "ha")
-	require.Contains(t, isRefused(t, g.B, "stop", "db", "--timeout", "1h"), "a runs an earlier release")
-	succeeds(t, g.B, "stop", "db")
-	require.Contains(t, isRefused(t, g.B, "keep-copy", "db", "--on", "a", "--confirm", "db"), "a runs an earlier release")
 }
 
 func TestStopWithASilentHost(t *testing.T) { daemontest.Virtual(t, testStopWithASilentHost) }

@@ -292,7 +292,7 @@ func stateOf(v *v1.VM) string {
 	return word
 }
 
-// votes fills the column VOTES. A daemon of an earlier release does not say.
+// votes fills the column VOTES.
 var votes = map[v1.Member_Vote]string{
 	v1.Member_VOTE_UNSPECIFIED: "-", v1.Member_VOTER: "yes", v1.Member_NON_VOTER: "no", v1.Member_CATCHING_UP: "NOT YET",
 }

@@ -9,7 +9,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
 	inmemory "holdfast/xen/hypervisor/memory"
@@ -185,24 +184,6 @@ func TestStoppedVMWhoseCopyIsDeleted(t *testing.T) {
 		require.Contains(t, g.W.AwaitToDo("COPY_UNUSABLE", "db", "b").Text, "its files are missing")
 		require.Equal(t, blocks{"A": diskBlocks}, g.holds(g.image))
 	})
-}
-
-func TestStatusNamesTheReleaseThatKeepsAStoppedVMFromResyncing(t *testing.T) {
-	t.Parallel()
-	for _, old := range []string{"b", "w"} {
-		daemontest.RunVirtual(t, old, func(t *testing.T) {
-			p := daemontest.Start(t)
-			m := map[string]*daemontest.Member{"b": p.B, "w": p.W}[old]
-			m.Protocol = model.Protocol8
-			restart(m)
-			g := newDiskGuest(t, p, "ft")
-			succeeds(t, g.A, "stop", "db")
-			time.Sleep(5 * time.Second)
-			s := g.A.Status()
-			require.False(t, s.Redundant)
-			require.Contains(t, find(s, "db").Note, old+" runs an earlier release")
-		})
-	}
 }
 
 func TestResyncOfAStoppedVMKeepsChangesFromDom0(t *testing.T) {

@@ -6,7 +6,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
 )
@@ -113,17 +112,5 @@ func TestFormerHostThatHasReturnedCanLeave(t *testing.T) {
 		succeeds(t, s.C, "fail-back", "db", "--when-ready")
 		awaitRedundantDB(s.A)
 		require.Equal(t, blocks{"A": diskBlocks}, s.holds(s.copyOn(d)))
-	})
-}
-
-func TestFormerHostIsNotReplacedBesideAnEarlierRelease(t *testing.T) {
-	daemontest.Virtual(t, func(t *testing.T) {
-		s := newTwoSites(t)
-		s.loseSiteWith(s.Join("d"))
-		s.regainSite()
-		s.W.Protocol = model.Protocol10
-		restart(s.W)
-		s.C.Await(func(s *v1.StatusResponse) bool { return memberNamed(s, "w").Protocol == uint32(model.Protocol10) })
-		require.Contains(t, agrees(t, s.C, exitRefused, "move-copy", "db", "--from", "b", "--to", "d"), "only when all members are upgraded")
 	})
 }

@@ -15,15 +15,13 @@ import (
 	"holdfast/cmd/holdfast/internal/terminal"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/member"
 )
 
 const upgradeHelp = `Installing a package does not restart the daemon. This command restarts the members whose installed version is not the
 one that runs: one at a time, the witness first, and only while the pool is fully redundant. VMs keep running.
 With MEMBER, it restarts only that one.
 
-The command keeps no state, so you can interrupt it and run it again. A member of a release that does not have this
-command can only be upgraded on its own machine; the command tells you when that is due.
+The command keeps no state, so you can interrupt it and run it again.
 
 Exit codes: 0 done, 1 refused, 3 something is left for you to do, 4 no response, 130 interrupted.`
 
@@ -112,7 +110,7 @@ func (u *upgrading) check(ctx context.Context, p *upgradePlan) (*v1.DoResponse, 
 		return refusedHere("NO_MAJORITY", shortfall, "holdfast status"), nil
 	case shortfall != "":
 		return refusedHere("NOT_PROTECTED", "The pool is not fully redundant. "+shortfall, "holdfast status"), nil
-	case len(p.pending) == 0 || p.pending[0].way != byOrder:
+	case len(p.pending) == 0:
 		return nil, nil
 	}
 	answer, err := u.orderRestart(ctx, p.pending[0].name, true)
@@ -159,22 +157,8 @@ func (u *upgrading) restartAll(ctx context.Context, p *upgradePlan) (answer *v1.
 }
 
 func (u *upgrading) restartOne(ctx context.Context, s upgradeStep) (*v1.DoResponse, error) {
-	switch {
-	case s.way == onItsMachine:
-		return leftToDo(fmt.Sprintf("%s is next, and runs a release that other members cannot restart. Install the new package on %[1]s, "+
-			"and run this there:", s.name), "sudo "+api.Command("upgrade", s.name)), nil
-	case s.problem != "":
+	if s.problem != "" {
 		return refusedHere("FAILED", "The daemon that is installed on "+s.name+" would not start: "+s.problem+".", ""), nil
-	case s.way == bySystemd:
-		u.progress.say("Restarting the daemon of " + s.name + ".")
-		restart := member.RestartDaemon
-		if u.Restart != nil {
-			restart = u.Restart
-		}
-		if err := restart(ctx); err != nil {
-			return leftToDo("The daemon of "+s.name+" was not restarted, or did not start: "+err.Error(), "systemctl status holdfastd"), ctx.Err()
-		}
-		return &v1.DoResponse{State: v1.DoResponse_DONE}, nil
 	}
 	answer, err := u.orderRestart(ctx, s.name, false)
 	switch {
@@ -223,7 +207,7 @@ func (u *upgrading) look(ctx context.Context, patience time.Duration) (*upgradeP
 	for end := time.Now().Add(patience); ; pause(ctx, time.Second) {
 		s, err := u.freshStatus(ctx)
 		if err == nil {
-			return u.plan(ctx, s), nil
+			return u.plan(s), nil
 		}
 		if exit, is := errors.AsType[*Exit](err); !is || exit.Code != exitNoAnswer || time.Now().After(end) {
 			return nil, err
@@ -234,7 +218,7 @@ func (u *upgrading) look(ctx context.Context, patience time.Duration) (*upgradeP
 // freshStatus returns a status with current versions. Usually those are up to a minute old, but a dry run asks all members.
 func (u *upgrading) freshStatus(ctx context.Context) (*v1.StatusResponse, error) {
 	s, err := u.status(ctx)
-	if err != nil || memberNamed(s, s.By).GetBoot() == "" {
+	if err != nil || memberNamed(s, s.By) == nil { // it has left the pool
 		return s, err
 	}
 	answer, err := u.orderRestart(ctx, s.By, true)

@@ -2,27 +2,13 @@ package operate
 
 import (
 	"cmp"
-	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 	"text/tabwriter"
 
-	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/member"
-)
-
-// restartWay is how a member's daemon is restarted. A release without the order restart_daemon reports no Member.boot, neither its
-// own nor those of others.
-type restartWay int
-
-const (
-	byOrder      restartWay = iota
-	bySystemd               // it is on this machine, and does not know the order
-	onItsMachine            // it is on another one, and the order cannot reach it
 )
 
 // upgradeStep is a member that has to be restarted.
@@ -30,7 +16,6 @@ type upgradeStep struct {
 	name, from string
 	to         string // empty: not known
 	problem    string // why the installed daemon would not start
-	way        restartWay
 }
 
 // upgradePlan is what is left of an upgrade.
@@ -41,26 +26,18 @@ type upgradePlan struct {
 	versions map[string]string // what each member has installed, as far as that is known
 }
 
-func (u *upgrading) plan(ctx context.Context, s *v1.StatusResponse) *upgradePlan {
+func (u *upgrading) plan(s *v1.StatusResponse) *upgradePlan {
 	p := &upgradePlan{status: s, versions: map[string]string{}}
-	self := u.stepOfSelf(ctx, cmp.Or(memberNamed(s, s.By), &v1.Member{Name: s.By}))
 	for _, m := range inRestartOrder(s) {
-		step := upgradeStep{name: m.Name, from: m.Version, to: m.InstalledVersion, problem: m.InstallProblem}
-		switch {
-		case m.Name == s.By:
-			step = self
-		case m.State == v1.Member_SILENT:
+		if m.State == v1.Member_SILENT {
 			continue // nothing is restarted before it is back
-		case m.Boot == "" && m.Version == self.to:
-			step.to = m.Version
-		case m.Boot == "":
-			step.way = onItsMachine
 		}
+		step := upgradeStep{name: m.Name, from: m.Version, to: m.InstalledVersion, problem: m.InstallProblem}
 		if step.to != "" {
 			p.versions[m.Name] = step.to
 		}
 		switch {
-		case step.from == step.to && step.problem == "" && step.way != onItsMachine:
+		case m.Boot != "" && step.from == step.to && step.problem == "": // without a boot, it has not said what it runs
 		case u.only == "" || u.only == m.Name:
 			p.pending = append(p.pending, step)
 		default:
@@ -68,27 +45,6 @@ func (u *upgrading) plan(ctx context.Context, s *v1.StatusResponse) *upgradePlan
 		}
 	}
 	return p
-}
-
-// stepOfSelf describes the member that answers. If that cannot tell what is installed, this program finds out.
-func (u *upgrading) stepOfSelf(ctx context.Context, m *v1.Member) upgradeStep {
-	step := upgradeStep{name: m.Name, from: m.Version, to: m.InstalledVersion, problem: m.InstallProblem}
-	if m.Boot != "" {
-		return step
-	}
-	var err error
-	switch step.way = bySystemd; {
-	case u.Installed != nil:
-		step.to, err = u.Installed(ctx)
-	case u.socket == api.Socket:
-		step.to, err = member.CheckDaemon(ctx, member.Daemon)
-	default:
-		err = errors.New("only the package's own service, at " + api.Socket + ", can be upgraded from this release")
-	}
-	if err != nil {
-		step.problem = err.Error()
-	}
-	return step
 }
 
 // inRestartOrder returns the members with the witness first, and then the hosts with the fewest guests. A release that does not work
@@ -119,11 +75,7 @@ func (p *upgradePlan) describe() string {
 	}
 	table := tabwriter.NewWriter(&text, 0, 0, 3, ' ', 0)
 	for _, s := range p.pending {
-		if s.way == onItsMachine {
-			fmt.Fprintf(table, "  %s\t%s\tyou will have to install the package there, and run: sudo %s\n", s.name, cmp.Or(s.from, "-"), api.Command("upgrade", s.name))
-		} else {
-			fmt.Fprintf(table, "  %s\t%s\tto %s\n", s.name, cmp.Or(s.from, "-"), cmp.Or(s.to, "an unknown version"))
-		}
+		fmt.Fprintf(table, "  %s\t%s\tto %s\n", s.name, cmp.Or(s.from, "-"), cmp.Or(s.to, "an unknown version"))
 	}
 	_ = table.Flush() // a builder takes everything
 	if mixed := p.mixed(); mixed != "" {

@@ -151,17 +151,12 @@ func isSilent(s *v1.StatusResponse, member string) bool {
 	return named(s.Members, member).GetState() == v1.Member_SILENT
 }
 
-// toDos returns the to-dos that match, one in each line. An earlier release has only their texts, so those that name the subject
-// stand in. They are only shown, and decide nothing.
-func toDos(s *v1.StatusResponse, subject string, matches func(*v1.ToDo) bool) string {
+// toDos returns the to-dos that match, one in each line.
+func toDos(s *v1.StatusResponse, matches func(*v1.ToDo) bool) string {
 	var lines []string
-	for i, text := range s.ToDo {
-		relevant := slices.Contains(strings.Fields(text), subject)
-		if i < len(s.ToDoItems) {
-			relevant = matches(s.ToDoItems[i])
-		}
-		if relevant {
-			lines = append(lines, text)
+	for _, item := range s.ToDoItems {
+		if matches(item) {
+			lines = append(lines, item.Text)
 		}
 	}
 	return strings.Join(lines, "\n")

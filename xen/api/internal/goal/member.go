@@ -122,7 +122,7 @@ func left(name string) Goal {
 			return superseded(name + " stays in the pool: its leave was taken back.")
 		}
 		progress := stillNeeded(name, codeMoving, name+" is still handing its copies of VMs over to other hosts")
-		progress.Warning = toDos(s, name, func(item *v1.ToDo) bool { return item.Code == codeCannotLeave && item.Member == name })
+		progress.Warning = toDos(s, func(item *v1.ToDo) bool { return item.Code == codeCannotLeave && item.Member == name })
 		if progress.Warning != "" {
 			progress.Code = codeCannotLeave
 		}

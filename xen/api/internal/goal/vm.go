@@ -27,7 +27,7 @@ func aboutVM(command interface{ GetVm() string }, goal vmGoal) Goal {
 		case v.State == v1.VM_OUT_OF_SERVICE:
 			return failed(codeOutOfService, name+": "+v.Note)
 		default:
-			progress.Warning = toDos(s, name, func(item *v1.ToDo) bool { return item.Vm == name })
+			progress.Warning = toDos(s, func(item *v1.ToDo) bool { return item.Vm == name })
 		}
 		return progress
 	})

@@ -3,7 +3,6 @@ package compat
 import (
 	"bytes"
 	"context"
-	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -99,22 +98,6 @@ func TestCommandLineWithReleasedDaemons(t *testing.T) {
 	p.a.write("db.disk", diskBlocks, 2*diskBlocks)
 	p.a.succeeds("stop db --timeout 30s")
 	p.a.succeeds("restore db " + backup + " --confirm db")
-	p.a.verify("db.disk", diskBlocks, diskBlocks)
-	p.a.succeeds("stop db")
-	p.a.succeeds("forget db --force --confirm db --when-ready")
-}
-
-// TestCommandLineSaysThatADaemonIsOlder: it does so for an unknown procedure, operation or option, and nothing is changed.
-func TestCommandLineSaysThatADaemonIsOlder(t *testing.T) {
-	t.Parallel()
-	p := newCommandLinePool(t, programOf(t, firstRelease))
-	for _, command := range []string{"alert status", "set db latency-target=40ms", "stop db --timeout 0s", "backup db " + filepath.Join(t.TempDir(), "db.tar")} {
-		output, err := p.a.holdfast(command)
-		exit, is := errors.AsType[*operate.Exit](err)
-		require.True(t, is, "holdfast %s: %v\n%s", command, err, output)
-		require.Contains(t, exit.Text, "the daemon is older", command)
-		require.Equal(t, 2, exit.Code, command)
-	}
 	p.a.verify("db.disk", diskBlocks, diskBlocks)
 	p.a.succeeds("stop db")
 	p.a.succeeds("forget db --force --confirm db --when-ready")

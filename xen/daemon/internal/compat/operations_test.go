@@ -10,7 +10,7 @@ import (
 func TestOperationsInAMixedPool(t *testing.T) {
 	t.Parallel()
 	today := todaysProgram(t)
-	p := newPool(t, programOf(t, "e5de4e84"), today, today)
+	p := newPool(t, releasedProgram(t), today, today)
 	p.found()
 	p.a.protect("db", "ha", 1)
 	p.awaitRedundant(1)

@@ -16,7 +16,7 @@ import (
 // users, and ends a password when it removes its user.
 func TestPasswordsInAMixedPool(t *testing.T) {
 	t.Parallel()
-	p, ctx := newPool(t, programOf(t, "e5de4e84"), todaysProgram(t), todaysProgram(t)), t.Context()
+	p, ctx := newPool(t, releasedProgram(t), todaysProgram(t), todaysProgram(t)), t.Context()
 	p.found()
 	setPassword := func(password string) {
 		today := api.ServiceClient(api.Dial(p.b.socket()), holdfastv1connect.NewPasswordsClient)

@@ -25,10 +25,10 @@ func init() {
 	}
 }
 
-// TestProbesWithAReleasedPartner has a host with real bridges, whose partner sends no probes.
+// TestProbesWithAReleasedPartner has a host with real bridges, whose partner has none, and so sends no probes.
 func TestProbesWithAReleasedPartner(t *testing.T) {
 	t.Parallel()
-	released, today := programOf(t, "f1f78d1d"), todaysProgram(t)
+	released, today := releasedProgram(t), todaysProgram(t)
 	if !bridged.Inside() {
 		bridged.Rerun(t, "-test.run=^"+t.Name()+"$")
 		return
@@ -47,7 +47,7 @@ func TestProbesWithAReleasedPartner(t *testing.T) {
 	spaces.Sh(t, "ip link set to2-0 master switch0")
 	p.awaitRedundant(2)
 
-	// After a downgrade, probes that used to arrive stay away.
+	// After the downgrade, probes that used to arrive stay away.
 	p.b.restartAs(released)
 	p.requireCalm()
 

@@ -34,9 +34,6 @@ func todaysProgram(t *testing.T) string {
 	return program
 }
 
-// firstRelease lacks most of today's API. Members that run it are upgraded with today's command line.
-const firstRelease = "819dd6c"
-
 // releasedProgram returns the program of a member of the latest release.
 func releasedProgram(t *testing.T) string { return programOf(t, releasedCommit(t)) }
 

@@ -42,7 +42,7 @@ const storedWrites = diskBlocks + 5
 var storedDisks = []string{"db.disk", "db.disk-xvdb", "mail.disk"}
 
 // TestStorePool has the release store a pool that ended badly: b was lost, the guests on a wrote on, and then all were lost.
-// Besides db and mail, the archives after that of firstRelease have:
+// Besides db and mail, the archives after that of 819dd6c have:
 //
 //   - a recovery copy of db on c
 //   - web, which was stopped with equal copies, and has a change of its configuration pending
@@ -227,7 +227,7 @@ func (m *process) lastEvent() (last uint64) {
 	return last
 }
 
-// requireLaterFeatures checks what the archive of firstRelease lacks, and starts logs.
+// requireLaterFeatures checks what the archive of 819dd6c lacks, and starts logs.
 func (p *pool) requireLaterFeatures() {
 	t := p.t
 	var vms map[string]*v1.VM
@@ -352,7 +352,7 @@ func storeTimes(t *testing.T, folder string) {
 
 func restoreTimes(t *testing.T, folder string) map[string]time.Time {
 	text, err := os.ReadFile(filepath.Join(folder, timesFile))
-	if errors.Is(err, fs.ErrNotExist) { // the archive of firstRelease has no stopped VM
+	if errors.Is(err, fs.ErrNotExist) { // the archive of 819dd6c has no stopped VM
 		return nil
 	}
 	require.NoError(t, err)

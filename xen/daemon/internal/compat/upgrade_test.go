@@ -15,8 +15,8 @@ import (
 // A daemon of 2224dab does not update a copy's record. One that was left while the copy was partial must not count after the next upgrade.
 func TestRecordFromBeforeADowngradeIsIgnored(t *testing.T) {
 	t.Parallel()
-	released, today := programOf(t, "2224dab"), todaysProgram(t)
-	p := newPool(t, today, released, today)
+	released := programOf(t, "2224dab")
+	p := newPool(t, released, released, released)
 	p.found()
 	p.a.protect("db", "ha", 1)
 	p.awaitRedundant(1)
@@ -24,6 +24,7 @@ func TestRecordFromBeforeADowngradeIsIgnored(t *testing.T) {
 	p.a.kill()
 	p.b.awaitRunning(v1.VM_ONE_COPY)
 	p.b.kill()
+	p.w.kill()
 
 	folder := filepath.Join(p.b.state, "disks", "db")
 	stale := struct {
@@ -32,9 +33,10 @@ func TestRecordFromBeforeADowngradeIsIgnored(t *testing.T) {
 		model.CopyRecord
 	}{7, 1, model.CopyRecord{Partial: true, History: []model.Branch{{Gen: 99, ID: 1}}}}
 	require.NoError(t, os.WriteFile(filepath.Join(folder, "record"), append(make([]byte, marks.HeadBytes), marks.EncodeHead("holdfast record 1\n", stale)...), 0o600))
-	p.b.program = today
-	p.b.start()
-	p.a.start()
+	for _, m := range p.members() {
+		m.program = todaysProgram(t)
+	}
+	p.start()
 	p.awaitRedundant(1)
 	p.b.verify("db.disk", diskBlocks, diskBlocks)
 }

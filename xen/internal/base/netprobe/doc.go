@@ -16,7 +16,7 @@
 // A host is cut off if it reaches no referee, while its partner reaches one that it does not. Each question needs an answer, so this
 // also decides faults in one direction. See judge for the rules.
 //
-// A probe is lost only when its sender has said that it was sent. A host that is busy, restarts or runs an earlier release therefore
+// A probe is lost only when its sender has said that it was sent. A host that is busy, restarts or sends no probes therefore
 // loses none, and no clocks are compared. The members of a bond have a check of their own, which only reports: see BondMember.
 //
 // A probe is an Ethernet frame of type 0x88b5 with "HFP1", the sender's number in one byte, its round in eight bytes (big-endian), the

@@ -16,7 +16,7 @@ type Subject struct {
 // Coverage says about which VMs a member has evidence, whether of a fault or of none. A report that was made before a VM got its homes
 // has no fault for it either, so only this tells the two apart. Members send it to each other as JSON.
 //
-// It is nil if the member has no sensor that checks VM by VM, as in an earlier release.
+// It is nil if the member has no sensor that checks VM by VM.
 type Coverage map[model.VMID]Subject
 
 // Lacks reports whether the member has yet to check a VM.

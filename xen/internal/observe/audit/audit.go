@@ -13,7 +13,6 @@ package audit
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protojson"
@@ -30,9 +29,8 @@ const (
 	methodActions = "audit.actions"
 	// maxBatch is how many actions are sent at once. Older ones are skipped.
 	maxBatch = 200
-	// retryInterval is the pause after a member could not be reached, and upgradeInterval after it turned out to run an earlier release.
-	retryInterval   = 2 * time.Second
-	upgradeInterval = time.Minute
+	// retryInterval is the pause after a member could not be reached.
+	retryInterval = 2 * time.Second
 )
 
 // Config is what Start needs.
@@ -107,8 +105,6 @@ func (f *forwarder) deliver(id model.NodeID) {
 		switch err := f.send(id, actions); {
 		case err == nil:
 			_ = f.node.Inspect(func(*node.Snapshot) { f.sent[id] = actions[len(actions)-1].Number }) // or the daemon ends
-		case errors.Is(err, cluster.ErrUnsupported):
-			f.node.Sleep(upgradeInterval)
 		default:
 			f.node.Sleep(retryInterval)
 		}

@@ -29,9 +29,6 @@ func checkMembers(s *survey, r *report) string {
 		case m.silence != "":
 			r.add(warning, about(m), "%s does not answer %s: %s.", m.Name, s.status.By, m.silence).
 				remedy("Check its power and its cables. If it is running, look at its daemon there.").command("systemctl status holdfastd")
-		case m.released:
-			r.add(notChecked, about(m), "%s runs an earlier release, which cannot inspect its machine.", m.Name).
-				remedy("Install this release on %s, and then restart its daemon.", m.Name).command("holdfast upgrade")
 		case m.facts == nil:
 			r.add(notChecked, about(m), "%s did not report on its machine: %s.", m.Name, m.failure).
 				remedy("Try again. If that fails too, read the log on %s.", m.Name).command("journalctl -u holdfastd")

@@ -2,7 +2,6 @@ package doctor
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"time"
 
@@ -40,9 +39,8 @@ type member struct {
 	// clockAhead is how far its clock is ahead of the responding member's, give or take clockError.
 	clockAhead, clockError time.Duration
 
-	facts    *facts // nil: the member is silent, runs an earlier release, or failed with failure
-	released bool
-	failure  string
+	facts   *facts // nil: the member is silent, or failed with failure
+	failure string
 
 	machine     *hypervisor.Machine // nil: a witness, or its toolstack did not answer
 	capacityMiB uint64              // the memory for the pool's VMs; 0: not known
@@ -160,7 +158,7 @@ func (c *Checker) ask(ctx context.Context, id model.NodeID) *member {
 	inspection.Go(func() {
 		var err error
 		m.facts, err = cluster.Ask[struct{}, facts](ctx, c.cfg.Cluster, id, factsMethod, &struct{}{}, c.timeout())
-		if m.released = errors.Is(err, cluster.ErrUnsupported); err != nil && !m.released {
+		if err != nil {
 			m.failure = reason(err)
 		}
 	})

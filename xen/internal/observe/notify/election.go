@@ -31,7 +31,7 @@ func rank(candidates []candidate) []candidate {
 	})
 }
 
-// reached returns this member and those that have answered it, ranked. One that is silent or runs an earlier release has not.
+// reached returns this member and those that have answered it, ranked.
 func (n *Notifier) reached() []candidate {
 	all := []candidate{{n.self, n.view.quorum, n.self == n.view.witness}}
 	for id, p := range n.peers {

@@ -57,10 +57,10 @@ func TestCandidates(t *testing.T) {
 		peers map[model.NodeID]*peer
 		want  []candidate
 	}{
-		"all answer":                          {map[model.NodeID]*peer{2: active(w), 3: active(w)}, []candidate{w, a, b}},
-		"the witness is silent":               {map[model.NodeID]*peer{2: active(a)}, []candidate{a, b}},
-		"the witness runs an earlier release": {map[model.NodeID]*peer{2: active(a), 3: {tried: true}}, []candidate{a, b}},
-		"only the other host reaches it":      {map[model.NodeID]*peer{2: active(w)}, []candidate{w, a, b}},
+		"all answer":                     {map[model.NodeID]*peer{2: active(w), 3: active(w)}, []candidate{w, a, b}},
+		"the witness is silent":          {map[model.NodeID]*peer{2: active(a)}, []candidate{a, b}},
+		"the witness has not answered":   {map[model.NodeID]*peer{2: active(a), 3: {tried: true}}, []candidate{a, b}},
+		"only the other host reaches it": {map[model.NodeID]*peer{2: active(w)}, []candidate{w, a, b}},
 	} {
 		n := &Notifier{self: 1, peers: c.peers, view: view{quorum: true, witness: 3, heard: model.Nodes(2, 3)}}
 		require.Equal(t, c.want, n.candidates(), name)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/json"
-	"errors"
 	"time"
 
 	"holdfast/engine/model"
@@ -103,8 +102,6 @@ func (n *Notifier) share(now time.Time) {
 				case err == nil:
 					p.sent, p.next = digest, now.Add(exchangeInterval)
 					n.learn(p, answer)
-				case errors.Is(err, cluster.ErrUnsupported):
-					p.summary, p.next, p.pause = summary{}, now, now.Add(exchangeInterval)
 				default:
 					p.summary, p.next, p.pause = summary{}, now, now.Add(exchangePause)
 				}

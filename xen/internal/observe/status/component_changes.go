@@ -2,7 +2,6 @@ package status
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -60,7 +59,7 @@ func (r *Reporter) tellFaults() {
 		p.told, p.toldAt = faults, time.Now()
 		go func() {
 			_, err := cluster.Ask[struct{}, struct{}](n.Context(), r.cfg.Cluster, o.ID, faultsChangedMethod, &struct{}{}, cluster.CallTimeout)
-			if err != nil && !errors.Is(err, cluster.ErrUnsupported) {
+			if err != nil {
 				n.Post(func() { p.told = nil })
 			}
 		}()
@@ -100,7 +99,7 @@ func (r *Reporter) fetchReport(id model.NodeID) error {
 		return err
 	}
 	const far = true // nobody waits for it, so it may take its time
-	return r.collect(id, far, nil, next)
+	return r.collect(id, far, next)
 }
 
 // announceFaults adds an event for each fault that is new, and for each that has ended. A fault counts from its second sighting on:

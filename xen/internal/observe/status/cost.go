@@ -48,7 +48,7 @@ func addCostAdvice(s *v1.StatusResponse) {
 	}
 }
 
-// measured returns nil for a share of 0, which is also what a member of an earlier release reports.
+// measured returns nil for a share of 0.
 func measured(share float64) *float64 {
 	if share == 0 {
 		return nil

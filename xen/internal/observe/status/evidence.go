@@ -53,7 +53,6 @@ func (w *view) evidence() *redundancy.Evidence {
 		if e.Answered.Has(o.ID) && r.readiness != nil && !r.readiness.CanVote && r.applied == w.pool.Applied() {
 			e.Abstaining = e.Abstaining.With(o.ID)
 		}
-		// An earlier release does not say whether it can vote, except in its heartbeats just after a start.
 		if o.Probation || e.Answered.Has(o.ID) && r.readiness != nil && (!r.readiness.CanVote || !r.readiness.Voters.Has(o.ID)) {
 			e.CatchingUp = e.CatchingUp.With(o.ID)
 		}

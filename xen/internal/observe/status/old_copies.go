@@ -10,7 +10,6 @@ import (
 	"holdfast/engine/runner"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/core/todo"
 	"holdfast/xen/internal/pool/catalogue"
 	"holdfast/xen/internal/pool/copies"
@@ -23,9 +22,6 @@ func (w *view) addOldCopies(s *v1.StatusResponse) (items []todo.Item) {
 			c, vm, host := w.pool.VM(old.VM), w.node.VMName(old.VM), w.node.MemberName(id)
 			if i := slices.IndexFunc(s.Vms, func(v *v1.VM) bool { return v.Name == vm }); i >= 0 {
 				s.Vms[i].Copies = append(s.Vms[i].Copies, &v1.DiskCopy{Host: host, Old: true})
-				if why := w.whyUnproven(runner.Successors(&c, old.WasRecoveryCopy), w.heard); why != "" {
-					s.Vms[i].Note = cmp.Or(s.Vms[i].Note, fmt.Sprintf("the old copy on %s is kept until an upgrade, because %s", host, why))
-				}
 			}
 			if why := whyUncompared(&old); why != "" {
 				text := fmt.Sprintf("%s keeps its old copy of %s, because %s. Repair that, or give the old copy up: %s",
@@ -100,7 +96,7 @@ func (r *Reporter) whyIncomplete(c *pool.Config, hosts, heard model.NodeSet) str
 			return "the copy on " + name + " has bad blocks"
 		}
 	}
-	return r.whyUnproven(hosts, heard)
+	return ""
 }
 
 // whyUncompared returns why an old copy has not been compared with the current ones, or "".
@@ -109,14 +105,6 @@ func whyUncompared(old *copies.Held) string {
 		return ""
 	}
 	return "it cannot be compared with the current copies (" + old.Uncompared + ")"
-}
-
-// whyUnproven returns why some hosts cannot show that they have every block although they respond, or "".
-func (r *Reporter) whyUnproven(hosts, heard model.NodeSet) string {
-	if hosts&^heard != 0 || copies.AnyReportsBadBlocks(r.node, hosts) {
-		return ""
-	}
-	return "the release on " + events.List(r.node.MemberNames(hosts)) + " does not report bad blocks"
 }
 
 // whySnapshotStays names a snapshot on a former home of a VM that a present one cannot get intact, or returns "".

@@ -32,7 +32,7 @@ type report struct {
 	// muteSince is when the first of the requests was made that it has not answered since.
 	muteSince time.Time
 
-	readiness *cluster.Readiness // nil from an earlier release
+	readiness *cluster.Readiness // nil if it has not answered, or its daemon was ending
 	vms       map[string]cluster.Progress
 	load      *cluster.Load
 }
@@ -53,8 +53,7 @@ func (r *Reporter) Gather(ctx context.Context, maxAge time.Duration) {
 			case !o.Heard:
 				*last = report{}
 			case !last.answered || last.applied != next.applied || time.Since(last.asked) >= maxAge:
-				vms := r.vmsOn(o.ID)
-				calls.Go(func() { _ = r.collect(o.ID, o.Far, vms, next) }) // the report records a failure
+				calls.Go(func() { _ = r.collect(o.ID, o.Far, next) }) // the report records a failure
 			}
 		}
 		for _, c := range n.Pool().VMs() {
@@ -82,19 +81,8 @@ func (r *Reporter) nextRound() report {
 	return report{round: r.rounds, asked: time.Now(), applied: r.node.Pool().Applied()}
 }
 
-// vmsOn returns the names of the VMs that a host is to run.
-func (r *Reporter) vmsOn(host model.NodeID) map[model.VMID]string {
-	vms := map[model.VMID]string{}
-	for _, c := range r.node.Pool().VMs() {
-		if c.Primary == host && !c.Off {
-			vms[c.VM] = r.node.VMName(c.VM)
-		}
-	}
-	return vms
-}
-
 // collect asks one member, and stores the outcome. A failure replaces the last report too. It must not be called in the loop.
-func (r *Reporter) collect(id model.NodeID, far bool, vms map[model.VMID]string, next report) error {
+func (r *Reporter) collect(id model.NodeID, far bool, next report) error {
 	n := r.node
 	ctx, cancel := context.WithTimeout(n.Context(), reportTimeout*time.Duration(r.cfg.Health.Patience()))
 	defer cancel()
@@ -102,9 +90,6 @@ func (r *Reporter) collect(id model.NodeID, far bool, vms map[model.VMID]string,
 		go r.cancelWhenOverdue(ctx, cancel, id)
 	}
 	reply, err := r.cfg.Cluster.Call(ctx, id, cluster.Request{Progress: true})
-	if err == nil && reply.Readiness == nil && len(reply.Progress) == 0 {
-		reply.Progress = r.askWhichRun(ctx, id, vms)
-	}
 	next.answered, next.readiness, next.vms = err == nil, reply.Readiness, map[string]cluster.Progress{}
 	next.load = reply.Load
 	for _, p := range reply.Progress {
@@ -138,22 +123,6 @@ func (r *Reporter) cancelWhenOverdue(ctx context.Context, cancel context.CancelF
 			return
 		}
 	}
-}
-
-// askWhichRun stands in for the report of a release that can only tell, VM by VM, whether it runs the guest.
-func (r *Reporter) askWhichRun(ctx context.Context, host model.NodeID, vms map[model.VMID]string) (progress []cluster.Progress) {
-	for id, name := range vms {
-		reply, err := r.cfg.Cluster.Call(ctx, host, cluster.Request{Runs: id})
-		if err != nil {
-			break
-		}
-		state := v1.VM_STARTING
-		if reply.Runs {
-			state = v1.VM_REDUNDANT // it has no objection
-		}
-		progress = append(progress, cluster.Progress{Name: name, State: int32(state)})
-	}
-	return progress
 }
 
 // answerReport adds this member's report to a reply. It must not be called in the loop.

@@ -212,8 +212,6 @@ func (w *view) describeOneCopy(v *v1.VM, c *pool.Config) {
 		v.Note = "resync waits, because " + w.resyncObstacle(c, behind)
 	case c.Level == model.LevelFT && g.SuspendTimedOut:
 		v.Note = suspendNote
-	case c.Off && w.tooOldToResync(c) != model.NoNode:
-		v.Note = w.node.MemberName(w.tooOldToResync(c)) + " runs an earlier release, so it is resynced only while it runs"
 	case c.InSync == c.Homes && !c.Exposed():
 		v.Note = v.OtherCopy + " is not ready to take it over"
 	default:
@@ -221,16 +219,6 @@ func (w *view) describeOneCopy(v *v1.VM, c *pool.Config) {
 		w.resyncing[v.Name] = !g.Overflowed
 		w.addResyncProgress(v, c.VM)
 	}
-}
-
-// tooOldToResync returns a member whose release keeps a VM from being resynced while it is off, or NoNode.
-func (w *view) tooOldToResync(c *pool.Config) model.NodeID {
-	for _, o := range w.others {
-		if o.Heard && o.Protocol != 0 && o.Protocol < model.Protocol9 && (c.Homes.Has(o.ID) || c.Level == model.LevelFT) {
-			return o.ID
-		}
-	}
-	return model.NoNode
 }
 
 // describeUpgrading describes a VM whose level was raised to ft, and whose memory is not on its other host yet.

@@ -102,8 +102,6 @@ func (c *Collector) fetch(ctx context.Context, name string) ([]*v1.SupportFile, 
 	}
 	files, err := cluster.Ask[struct{}, []*v1.SupportFile](ctx, c.cfg.Cluster, id, filesMethod, &struct{}{}, fetchTimeout)
 	switch {
-	case errors.Is(err, cluster.ErrUnsupported):
-		return nil, fmt.Errorf("%s runs an earlier release; install this one, and run holdfast support there", name)
 	case errors.Is(err, context.DeadlineExceeded):
 		return nil, fmt.Errorf("%s did not send its files in time; run holdfast support there", name)
 	case err != nil:

@@ -65,8 +65,6 @@ func (b *builder) guestProblem(id model.NodeID, host string) string {
 		return fmt.Sprintf("%s is unreachable, so its unprotected VMs are not known.", host)
 	case !reported:
 		return fmt.Sprintf("%s has not reported its unprotected VMs.", host)
-	case r.earlierRelease:
-		return fmt.Sprintf("%s runs an earlier release, which does not report unprotected VMs.", host)
 	case r.Guests.Error != "":
 		return fmt.Sprintf("The list of unprotected VMs on %s may be incomplete: %s.", host, r.Guests.Error)
 	}

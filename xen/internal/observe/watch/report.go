@@ -2,7 +2,6 @@ package watch
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"holdfast/engine/model"
@@ -18,41 +17,26 @@ const (
 	maxReportAge = 3 * time.Second
 )
 
-// reportRequest is the argument of methodReport.
-type reportRequest struct {
-	Progress bool `json:"progress,omitempty"` // only an earlier release asks for it here
-}
-
 // report is what only one member knows.
 type report struct {
-	Links    map[model.NodeID]linkStates `json:"links,omitempty"`
-	Progress []cluster.Progress          `json:"progress,omitempty"`
-	Guests   guestList                   `json:"guests,omitzero"`
-
-	earlierRelease bool // it has none of these
+	Links  map[model.NodeID]linkStates `json:"links,omitempty"`
+	Guests guestList                   `json:"guests,omitzero"`
 }
 
 // askReport returns the report of a member, which may be this one.
 func (s *Service) askReport(ctx context.Context, id model.NodeID) (report, error) {
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
-	r, err := cluster.Ask[reportRequest, report](ctx, s.cfg.Cluster, id, methodReport, &reportRequest{}, reportTimeout)
-	switch {
-	case err == nil:
-		return *r, nil
-	case errors.Is(err, cluster.ErrUnsupported):
-		return report{earlierRelease: true}, nil
+	r, err := cluster.Ask[struct{}, report](ctx, s.cfg.Cluster, id, methodReport, &struct{}{}, reportTimeout)
+	if err != nil {
+		return report{}, err
 	}
-	return report{}, err
+	return *r, nil
 }
 
-func (s *Service) answerReport(ctx context.Context, _ model.NodeID, q *reportRequest) (*report, error) {
+func (s *Service) answerReport(ctx context.Context, _ model.NodeID, _ *struct{}) (*report, error) {
 	r := &report{Guests: s.scanner.guests(ctx)}
-	if err := s.node.Inspect(func(n *node.Snapshot) {
-		if r.Links = ownLinks(n); q.Progress {
-			r.Progress = s.cfg.Status.Progress()
-		}
-	}); err != nil {
+	if err := s.node.Inspect(func(n *node.Snapshot) { r.Links = ownLinks(n) }); err != nil {
 		return nil, err
 	}
 	return r, nil

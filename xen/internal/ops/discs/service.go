@@ -132,7 +132,7 @@ func (l *Library) chooseReceiver(ctx context.Context, i image, all []image) (bes
 		}
 	}
 	if best == nil {
-		return nil, refuse("no host can store %s: each is unreachable, runs an earlier release or has no disks.folder", i.Name)
+		return nil, refuse("no host can store %s: each is unreachable or has no disks.folder", i.Name)
 	}
 	return best, nil
 }

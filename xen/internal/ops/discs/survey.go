@@ -37,7 +37,7 @@ type hostReport struct {
 
 // excused reports whether the host takes no images at present, so that nothing should wait for it.
 func (h hostReport) excused() bool {
-	return errors.Is(h.err, errUnreachable) || errors.Is(h.err, errNoFolder) || errors.Is(h.err, cluster.ErrUnsupported)
+	return errors.Is(h.err, errUnreachable) || errors.Is(h.err, errNoFolder)
 }
 
 // survey calls a method on all hosts.

@@ -69,11 +69,6 @@ func (r *Runner) plan(ctx context.Context, s *upgrade.Survey, host model.NodeID)
 	if refusal := s.Obstacle(); refusal != nil {
 		return nil, refusal
 	}
-	for _, m := range s.Members {
-		if errors.Is(m.Err, cluster.ErrUnsupported) {
-			return nil, upgrade.Refuse(model.CodeOldMember, "holdfast upgrade", "%s runs an earlier release, which has no drills. Upgrade it first.", m.Name)
-		}
-	}
 	target := s.Member(host)
 	p := &plan{host: host, name: target.Name, boot: target.Boot}
 	var unprotected, withdrawn []string

@@ -113,9 +113,6 @@ func (s *Service) ServeGuestConsole(ctx context.Context, giver api.Giver, vm str
 func (s *Service) openOn(ctx context.Context, primary model.NodeID, host string, r *request) (io.ReadWriteCloser, *connect.Error) {
 	n := s.cfg.Node
 	conn, err := cluster.OpenStream(ctx, s.cfg.Cluster, primary, streamName, r)
-	if errors.Is(err, cluster.ErrUnsupported) {
-		return nil, refuse(connect.CodeFailedPrecondition, "%s is on %s, which runs an earlier release; upgrade it", r.Name, host)
-	}
 	unreachable := refuse(connect.CodeUnavailable, "%s is on %s, which does not answer", r.Name, host)
 	if err != nil {
 		return nil, unreachable

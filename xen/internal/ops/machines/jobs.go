@@ -15,7 +15,6 @@ import (
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/ops/upgrade"
-	"holdfast/xen/internal/pool/cluster"
 )
 
 // Job is a change that has been checked, and has not begun. Where a method that plans one refuses, its error is an upgrade.Refusal.
@@ -41,10 +40,7 @@ const noImpact = "VMs and their clients notice nothing."
 // refusal words the error of a request that has changed nothing.
 func (t Target) refusal(err error) error {
 	code := model.CodeNoAnswer
-	switch {
-	case errors.Is(err, cluster.ErrUnsupported):
-		code = model.CodeOldMember
-	case errors.Is(err, api.ErrNoHelper), errors.As(err, new(jobError)):
+	if lacksHelper(err) || errors.As(err, new(jobError)) {
 		code = model.CodeInvalid
 	}
 	return upgrade.Refuse(code, api.Command("host", "show", t.Name), "%s cannot do that: %v.", t.Name, err)

@@ -18,7 +18,6 @@ import (
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/core/node"
 	"holdfast/xen/internal/ops/upgrade"
-	"holdfast/xen/internal/pool/cluster"
 )
 
 // PlanUpdate plans to update some members. Without any, it takes all that let the pool manage them. Any admin can replace an image, so
@@ -191,8 +190,7 @@ func obstacle(pool *node.Snapshot, r *record, survey *upgrade.Survey, status *v1
 	}
 	name := pool.MemberName(r.member())
 	for _, m := range survey.Members {
-		isSilent := m.Err != nil && !errors.Is(m.Err, cluster.ErrUnsupported)
-		if m.ID != r.member() && (isSilent || cannotVote(status, m.Name)) {
+		if m.ID != r.member() && (m.Err != nil || cannotVote(status, m.Name)) {
 			return upgrade.Refuse(model.CodeNotProtected, "holdfast status", "%s cannot vote, so the pool may lose quorum without %s.", m.Name, name)
 		}
 	}

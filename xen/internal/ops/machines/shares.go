@@ -112,9 +112,7 @@ func (s *Service) TryShare(ctx context.Context, name string, share Share) (warni
 	return warning, nil
 }
 
-func lacksHelper(err error) bool {
-	return errors.Is(err, api.ErrNoHelper) || errors.Is(err, cluster.ErrUnsupported)
-}
+func lacksHelper(err error) bool { return errors.Is(err, api.ErrNoHelper) }
 
 // MountEverywhere has the reachable hosts follow a change of the shares now. It fails if none of them has mounted the one with a name.
 func (s *Service) MountEverywhere(ctx context.Context, name string) error {

@@ -12,7 +12,6 @@ import (
 	"holdfast/engine/model"
 	"holdfast/engine/policy"
 	"holdfast/xen/api"
-	"holdfast/xen/disk"
 	"holdfast/xen/disk/device"
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/pool/inventory"
@@ -225,24 +224,10 @@ func checkHosts(spec *guestconfig.Spec, level model.Level, primary, second host)
 			return fmt.Errorf("%s cannot protect %s: %s", h.name, vm, h.Unsupported)
 		}
 	}
-	if err := checkSectorSize(spec, second); err != nil || level != model.LevelFT {
-		return err
-	}
-	return checkTwin(spec, primary, second)
-}
-
-// checkSectorSize returns why a host could not give a guest the sector size that it has, or nil.
-func checkSectorSize(spec *guestconfig.Spec, h host) error {
-	if spec.Definition.Disks == nil || !h.answered || h.DiskProperties {
+	if level != model.LevelFT {
 		return nil
 	}
-	for _, d := range spec.Definition.Disks.All() {
-		if d.Properties.SectorSize > disk.Sector {
-			return fmt.Errorf("disk %s of %s has sectors of %d bytes, which the Holdfast release on %s cannot serve. "+
-				"Upgrade it there, or choose another host", d.Name, spec.Definition.Name, d.Properties.SectorSize, h.name)
-		}
-	}
-	return nil
+	return checkTwin(spec, primary, second)
 }
 
 // checkTwin returns why the second host cannot keep the twin of a guest, or nil.

@@ -37,14 +37,3 @@ func TestDiskSpace(t *testing.T) {
 		})
 	}
 }
-
-func TestEarlierReleaseGetsNoLargeSectors(t *testing.T) {
-	disks := &hypervisor.Disks{Disk: hypervisor.Disk{Name: "xvda", Properties: hypervisor.DiskProperties{SectorSize: 4096}}}
-	spec := &guestconfig.Spec{Definition: hypervisor.Definition{Name: "db", Disks: disks}}
-	earlier, current := host{answered: true}, host{Machine: hypervisor.Machine{DiskProperties: true}, answered: true}
-	require.ErrorContains(t, checkHosts(spec, model.LevelHA, current, earlier), "sectors of 4096 bytes")
-	require.NoError(t, checkHosts(spec, model.LevelHA, current, current))
-	require.NoError(t, checkHosts(spec, model.LevelHA, current, host{}), "a host that has not answered is for requireSurvey")
-	disks.Properties.SectorSize = 512
-	require.NoError(t, checkHosts(spec, model.LevelHA, current, earlier))
-}

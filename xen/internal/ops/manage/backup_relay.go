@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"context"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -68,9 +67,7 @@ func (m *backupCommands) backUpAnywhere(ctx context.Context, r request, to io.Wr
 		return nil, err
 	}
 	conn, err := cluster.OpenStream(ctx, m.cfg.Cluster, host, streamBackup, &forwarded{Principal: r.principal.Name, Role: r.principal.Role, Request: command})
-	if errors.Is(err, cluster.ErrUnsupported) {
-		return nil, onOtherHost(r.GetBackup().GetVm(), name)
-	} else if err != nil {
+	if err != nil {
 		return nil, answerError{noAnswerFrom(name, false)}
 	}
 	ctx, cancel := context.WithCancel(ctx)

@@ -18,7 +18,6 @@ import (
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/core/node"
 	"holdfast/xen/internal/pool/backup"
-	"holdfast/xen/internal/pool/cluster"
 	"holdfast/xen/internal/pool/policyfile"
 )
 
@@ -135,7 +134,7 @@ func (m *settingCommands) askDestinations(ctx context.Context, host model.NodeID
 			continue
 		}
 		reports, err := m.cfg.Destinations.Survey(ctx, backup.Query{Hosts: model.Nodes(host), Destination: name})
-		if err == nil && reports[0].Err == nil { // an earlier release knows only the names
+		if err == nil && reports[0].Err == nil {
 			answer.obstacles[name] = reports[0].Of(name).Error
 		}
 	}
@@ -264,8 +263,6 @@ func describeUnknownDestination(name string, known []string) string {
 // lacks returns a sentence if a host could not store backups in a destination, and otherwise "". folder is its pool-wide one, if any.
 func (s destinationSurvey) lacks(host model.NodeID, name, destination, folder string) string {
 	switch answer, asked := s[host]; {
-	case errors.Is(answer.err, cluster.ErrUnsupported):
-		return name + " runs an earlier release, and makes no scheduled backups."
 	case !asked || answer.err != nil:
 		return fmt.Sprintf("%s could not be asked whether it has the destination %s.", name, destination)
 	case !slices.Contains(answer.names, destination) && folder != "":

@@ -16,9 +16,6 @@ import (
 // admitChange refuses a configuration that the VM's hosts could not run at its level, as protect would.
 func (m *configCommands) admitChange(p *plan, change *reconfiguration) error {
 	c := m.node.Pool().VM(change.vm.VM)
-	if err := m.requireProtocol(model.Protocol8, m.node.Pool().Members().All(), "cannot change the configuration of a VM"); err != nil {
-		return err
-	}
 	if change.changesDisks() && (c.Recovery != model.NoNode || !c.Former.Empty()) {
 		text := fmt.Sprintf("The disks of %s cannot change while it has a recovery copy. Remove that first, and add it again after the next start.", p.vm)
 		return refuse(model.CodeRecoveryCopy, text, api.Command("recovery", "remove", p.vm))

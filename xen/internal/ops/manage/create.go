@@ -23,8 +23,6 @@ func hostOfNewVM(r request) string {
 	return r.GetCreateVm().GetOn()
 }
 
-func hasVLAN(asked *v1.CreateVM) bool { return cmp.Or(asked.GetVlans()...) != 0 }
-
 func (m *importCommands) inspectCreate(ctx context.Context, r request) (planner, error) {
 	asked := r.GetCreateVm()
 	if asked.Export != nil {

@@ -48,9 +48,6 @@ func (m *forgetCommand) planDelete(r request) (*plan, error) {
 		return nil, refuse(model.CodeNoAnswer, fmt.Sprintf("%s has a copy of %s, and does not respond. To remove the VM and keep its disks, use forget.",
 			m.node.MemberName(absent.First()), p.vm), api.Command("status", p.vm))
 	}
-	if err := m.requireProtocol(model.Protocol9, c.Hosts(), "cannot delete a VM"); err != nil {
-		return nil, err
-	}
 	if err := m.guardSnapshots(p, false); err != nil {
 		return nil, err
 	}
@@ -78,16 +75,11 @@ func (m *forgetCommand) planDelete(r request) (*plan, error) {
 	return p, nil
 }
 
-// formerHosts returns the hosts that once had some of these disks on devices of their own, and would understand deletion.Former.
+// formerHosts returns the hosts that once had some of these disks on devices of their own.
 func (m *forgetCommand) formerHosts(disks *hypervisor.Disks) (hosts model.NodeSet) {
 	for _, d := range disks.All() {
 		for host := range d.FormerDevices {
 			hosts = hosts.With(host)
-		}
-	}
-	for _, other := range m.node.Others() {
-		if other.Protocol < model.Protocol12 {
-			hosts = hosts.Without(other.ID)
 		}
 	}
 	return hosts & m.node.Pool().Members().Hosts

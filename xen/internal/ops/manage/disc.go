@@ -81,8 +81,6 @@ func (m *core) inspectDisc(ctx context.Context, path string, first model.NodeID,
 	objections := map[model.NodeID]string{}
 	for host := range hosts.All() {
 		switch err := failures[host]; {
-		case errors.Is(err, cluster.ErrUnsupported):
-			objections[host] = "it runs an earlier release, which cannot check a disc"
 		case errors.As(err, new(cluster.MethodError)):
 			objections[host] = err.Error()
 		case err != nil:
@@ -175,7 +173,7 @@ func (m *discCommand) checkDiscChange(p *plan, image string) error {
 	case !spec.HVM && !c.Off && len(spec.CDDrives) > 0:
 		return refuse(model.CodeNotOff, p.vm+" is not an HVM guest, so its disc can be changed only while it is off.", api.Command("stop", p.vm))
 	}
-	return m.requireProtocol(model.Protocol9, m.node.Pool().Members().All(), "cannot change the disc of a VM")
+	return nil
 }
 
 // writeDisc returns the order that puts an image into a VM's definition. A pending configuration gets it too: it would be void
@@ -193,9 +191,6 @@ func (m *discCommand) writeDisc(id model.VMID, name, image string) (order model.
 	order = n.Write(model.DocumentKey{VM: id, Number: node.DocumentDefinition}, definition)
 	if !hasPending {
 		return order, nil
-	}
-	if old := m.cannotWriteTogether(); old != "" {
-		return order, fmt.Errorf("the disc of a VM with pending changes cannot be changed while %s may run an earlier release", old)
 	}
 	if edited, err := m.cfg.Toolstack.Edit(pending.Config, edit); err == nil { // else it removes the drive
 		pending.Config = edited

@@ -2,7 +2,6 @@ package manage
 
 import (
 	"context"
-	"errors"
 
 	"holdfast/engine/model"
 	"holdfast/xen/internal/pool/cluster"
@@ -57,9 +56,6 @@ func (m *runner) dryRun(r request, op *operation) {
 		return err
 	}, func(err error) {
 		switch name := m.node.MemberName(host); {
-		case errors.Is(err, cluster.ErrUnsupported):
-			p.warning += " " + name + " runs an earlier release and could not be asked, so it may still refuse."
-			finish(nil)
 		case err != nil:
 			finish(answerError{noAnswerFrom(name, false)})
 		case j.Code != model.CodeNone:

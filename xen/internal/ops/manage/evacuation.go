@@ -109,7 +109,8 @@ func (m *moveCommands) planLeave(r request, surveys map[model.VMID]survey) (*pla
 		return p, nil
 	}
 	p.explain = func(code model.Code, _ string) error { return m.refuseRoles(code, p.order.Node) }
-	return p, m.planRetention(p)
+	m.planRetention(p)
+	return p, nil
 }
 
 const resumeImpact = noImpact + " VMs stay where they are, unless a policy migrates one live, which pauses it briefly."
@@ -153,7 +154,6 @@ func (m *moveCommands) undoLateJoin(ctx context.Context, host model.NodeID) erro
 var evacuationMethods = map[moveMethod]string{
 	moveLive:       "migrate live, with a brief pause",
 	moveByShutdown: "shut down and boot on their other host",
-	moveByCrash:    "are stopped without a shutdown and booted on their other host",
 	moveUnknown:    "migrate live if possible, and otherwise shut down",
 }
 

@@ -88,11 +88,8 @@ func (m *recoveryCommands) inspectFailBack(ctx context.Context, r request) (plan
 
 func (m *recoveryCommands) failBackImpact(_ request, p *plan) string {
 	c := m.node.Pool().VM(p.order.VM)
-	if to := m.node.MemberName(c.Recovery); !m.cfg.Status.Outdated(c.Primary) {
-		return fmt.Sprintf("%s shuts down and boots on %s, because memory is not copied between sites. %s", p.vm, to, m.shutdownImpact(&c))
-	}
-	return fmt.Sprintf("%s is stopped without a shutdown, because %s runs an earlier release. It boots on %s with all that it has written "+
-		"to its disks. Its clients lose their connections.", p.vm, m.node.MemberName(c.Primary), m.node.MemberName(c.Recovery))
+	return fmt.Sprintf("%s shuts down and boots on %s, because memory is not copied between sites. %s",
+		p.vm, m.node.MemberName(c.Recovery), m.shutdownImpact(&c))
 }
 
 // planFailBack plans to return a VM to the hosts that it had before a fail-over.

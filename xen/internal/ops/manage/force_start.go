@@ -11,7 +11,6 @@ import (
 	"holdfast/xen/api"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/pool/activity"
-	"holdfast/xen/internal/pool/cluster"
 	"holdfast/xen/internal/pool/copies"
 	"holdfast/xen/internal/vm/volume"
 )
@@ -46,7 +45,7 @@ func (m *lastResortCommands) refuseIncomplete(c *pool.Config, host model.NodeID,
 	vm, on := m.node.VMName(c.VM), m.node.MemberName(host)
 	switch {
 	case c.Shared || a.err != nil && c.Homes.Has(host):
-	case errors.Is(a.err, cluster.ErrUnsupported), a.err == nil && a.Record == nil && !c.InSync.Has(host):
+	case a.err == nil && a.Record == nil && !c.InSync.Has(host):
 		return refuse(model.CodeNotHere, fmt.Sprintf("%s has no copy of %s that it could start.", on, vm), api.Command("status", vm)).permanent()
 	case a.err != nil:
 		return refuse(model.CodeNoAnswer, fmt.Sprintf("%s cannot tell what its copy of %s holds: %s.", on, vm, events.Reason(a.err)), "holdfast status")

@@ -26,11 +26,8 @@ func (m *recoveryCommands) planFormerHome(c *pool.Config, to model.NodeID, hosts
 		result:  fmt.Sprintf("%s gets the second copy of %s when that fails back to %s.", successor, vm, m.node.MemberName(c.Recovery)),
 		impact:  noImpact,
 	}
-	switch {
-	case c.Hosts().Has(to):
+	if c.Hosts().Has(to) {
 		return nil, refuse(model.CodeRecoveryCopy, fmt.Sprintf("%s is a present or former host of %s already. Choose another one.", successor, vm), "")
-	case !m.node.Engine().CanRetain():
-		return nil, refuse(model.CodeOldMember, "This former host of "+vm+" can be replaced only when all members are upgraded.", "holdfast upgrade")
 	}
 	if err := m.admitRecovery(p, c, nil, hosts); err != nil {
 		return nil, err

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"slices"
 
 	"google.golang.org/protobuf/encoding/protojson"
@@ -20,15 +19,12 @@ import (
 
 const (
 	methodDo = "manage.do"
-	// methodDo2 is the same, for commands with a field that e5de4e84 would drop. That release refuses the method instead.
-	methodDo2 = "manage.do/2"
-	// methodDo3 is for the commands that copy disks, which releases without snapshots do not know.
-	methodDo3 = "manage.do/3"
-	// methodDo4 is for the commands about machines.
-	methodDo4 = "manage.do/4"
 	// forwardTimeout covers the host's inspection, which asks others, and its wait for the outcome.
 	forwardTimeout = 2*cluster.CallTimeout + maxWait
 )
+
+// methodDoAliases are the names under which release efa71654 forwards some commands.
+var methodDoAliases = []string{"manage.do/2", "manage.do/3", "manage.do/4"}
 
 // forwarded is the argument of methodDo. Members trust each other to name the principal.
 type forwarded struct {
@@ -70,15 +66,6 @@ func (m *runner) doOnHost(ctx context.Context, r request, c command) (*v1.DoResp
 		case err == nil:
 		case ctx.Err() != nil:
 			return nil, context.Cause(ctx)
-		case errors.Is(err, cluster.ErrUnsupported) && methodFor(r) != methodDo:
-			text := name + " runs an earlier release, which does not know all options of this command."
-			if r.copiesDisks() {
-				text = name + " runs an earlier release, which does not know this command."
-			}
-			answer = refuse(model.CodeOldMember, text, "holdfast upgrade").about("", name).answer
-		case errors.Is(err, cluster.ErrUnsupported):
-			text := fmt.Sprintf("%s runs an earlier release, which takes this command only on its own command line.", name)
-			answer = refuse(model.CodeOldMember, text, "holdfast status").about("", name).answer
 		default:
 			answer = noAnswerFrom(name, !r.DryRun)
 		}
@@ -155,26 +142,12 @@ func (m *runner) forward(ctx context.Context, r request, host model.NodeID) (*v1
 		return nil, err
 	}
 	argument := &forwarded{Principal: r.principal.Name, Role: r.principal.Role, Via: api.CallerOf(ctx).Via, Request: command}
-	result, err := cluster.Ask[forwarded, json.RawMessage](ctx, m.cfg.Cluster, host, methodFor(r), argument, forwardTimeout)
+	result, err := cluster.Ask[forwarded, json.RawMessage](ctx, m.cfg.Cluster, host, methodDo, argument, forwardTimeout)
 	if err != nil {
 		return nil, err
 	}
 	answer := &v1.DoResponse{}
 	return answer, lenient.Unmarshal(*result, answer)
-}
-
-// methodFor returns the oldest method whose hosts understand all of a command.
-func methodFor(r request) string {
-	if r.GetQualify() != nil {
-		return methodDo4
-	}
-	if r.copiesDisks() {
-		return methodDo3
-	}
-	if create := r.GetCreateVm(); create.GetFirmware() != "" || hasVLAN(create) {
-		return methodDo2
-	}
-	return methodDo
 }
 
 // noAnswerFrom is the answer if a host gives none. Once it may have got the command, that cannot be a refusal.

@@ -149,11 +149,7 @@ func (m *backupCommands) whileFrozen(ctx context.Context, p *plan, vm *guest.VM,
 	var agent *guestagent.Agent
 	var err error
 	_ = m.node.Do(func() { // or the daemon ends, and take fails
-		c := m.node.Pool().VM(vm.ID())
 		agent, err = vm.Freezer()
-		if agent != nil && c.Level == model.LevelFT && m.requireProtocol(model.Protocol12, c.Homes, "") != nil {
-			agent, err = nil, errors.New("its other host runs an earlier release, which would not thaw it after a failover")
-		}
 	})
 	if agent != nil {
 		err = agent.WhileFrozen(ctx, take)

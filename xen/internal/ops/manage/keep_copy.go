@@ -36,9 +36,6 @@ func (m *lastResortCommands) planKeepCopy(r request, answer copyAnswer) (*plan, 
 	if err := m.refuseIncomplete(&c, host, answer); err != nil {
 		return nil, err
 	}
-	if err := m.requireProtocol(model.Protocol7, c.Homes, "treats a change from dom0 as corruption"); err != nil {
-		return nil, err
-	}
 	other := m.node.MemberName(c.Homes.Other(host))
 	kept := volume.KeptCopy{Host: host, Gen: c.Gen, Start: !primary.Guest}
 	p.order = m.node.Write(volume.KeptCopyKey(c.VM), kept)

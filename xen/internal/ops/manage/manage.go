@@ -137,9 +137,9 @@ func New(cfg Config) *Manager {
 	cfg.Node.OnNotice(m.reverter.notice)
 	cfg.Cluster.OnRegister(m.reverter.afterBoot)
 	cluster.Handle(cfg.Cluster, methodDo, m.runner.answerForwarded)
-	cluster.Handle(cfg.Cluster, methodDo2, m.runner.answerForwarded)
-	cluster.Handle(cfg.Cluster, methodDo3, m.runner.answerForwarded)
-	cluster.Handle(cfg.Cluster, methodDo4, m.runner.answerForwarded)
+	for _, alias := range methodDoAliases {
+		cluster.Handle(cfg.Cluster, alias, m.runner.answerForwarded)
+	}
 	cluster.Handle(cfg.Cluster, methodDisc, m.disc.answerDisc)
 	cluster.Handle(cfg.Cluster, methodReleased, m.forget.answerReleased)
 	cluster.Handle(cfg.Cluster, methodDelete, m.forget.answerDelete)

@@ -80,7 +80,7 @@ func (m *moveCommands) chooseMethod(p *plan, c *pool.Config, method v1.Migration
 		obstacle, instead := m.cfg.Status.Migration(c).GetReason(), p.command+" --shutdown"
 		p.order.Move, p.command = model.MoveLive, p.command+" --live"
 		p.explain = func(code model.Code, _ string) error {
-			if obstacle == "" || code != model.CodeInvalid && code != model.CodeOldMember && code != model.CodeOnlyCopy {
+			if obstacle == "" || code != model.CodeInvalid && code != model.CodeOnlyCopy {
 				return nil
 			}
 			return refuse(code, fmt.Sprintf("%s cannot migrate live, because %s.", p.vm, obstacle), instead)
@@ -119,7 +119,6 @@ type moveMethod int
 const (
 	moveLive moveMethod = iota
 	moveByShutdown
-	moveByCrash // its host runs an earlier release
 	moveUnknown // its host has not reported
 )
 
@@ -130,8 +129,6 @@ func (m *core) methodOf(c *pool.Config) (method moveMethod, why string) {
 		return moveLive, ""
 	case migration != nil:
 		return moveByShutdown, cmp.Or(migration.Reason, "an operator has asked for that")
-	case m.cfg.Status.Outdated(c.Primary):
-		return moveByCrash, host + " runs an earlier release"
 	default:
 		return moveUnknown, host + " does not respond"
 	}
@@ -148,8 +145,6 @@ func (m *moveCommands) migrateImpact(_ request, p *plan) string {
 			m.discImpact(&c, host)
 	case method == moveByShutdown:
 		return fmt.Sprintf("%s cannot migrate live, because %s. %s", vm, why, shutdown)
-	case method == moveByCrash:
-		return fmt.Sprintf("%s is stopped without a shutdown and booted on %s, as after a power cut, because %s. Its clients lose their connections.", vm, host, why)
 	default:
 		return fmt.Sprintf("It is not known whether %s can migrate live, because %s. If not, %s", vm, why, shutdown)
 	}

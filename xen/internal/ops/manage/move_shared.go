@@ -49,8 +49,6 @@ func (m *moveCommands) planSharedMove(r request, p *plan, reports sharedReports)
 	}
 	p.order.Shared = true
 	switch {
-	case !m.node.Engine().CanRetain():
-		return refuse(model.CodeOldMember, "The hosts of a VM on shared storage can change only when all members are upgraded.", "holdfast upgrade")
 	case c.Off:
 		return refuse(model.CodeOff, p.vm+" is switched off, and its hosts can change only while it runs.", api.Command("start", p.vm))
 	case c.Primary != m.node.Self():

@@ -190,15 +190,3 @@ func suggest(name string, names []string) string {
 	}
 	return " It has " + events.List(slices.Sorted(slices.Values(names))) + "."
 }
-
-// requireProtocol refuses a command that one of some hosts would get wrong, because it speaks a protocol before version.
-// shortcoming says in what way.
-func (m *core) requireProtocol(version uint8, hosts model.NodeSet, shortcoming string) error {
-	for _, other := range m.node.Others() {
-		if hosts.Has(other.ID) && other.Heard && other.Protocol < version {
-			text := m.node.MemberName(other.ID) + " runs an earlier release, which " + shortcoming + ". Upgrade it first."
-			return refuse(model.CodeOldMember, text, "holdfast status")
-		}
-	}
-	return nil
-}

@@ -140,11 +140,6 @@ func (m *settingCommands) unchanged(r request, p *plan) error {
 
 // storePolicies returns the write of the policies. With merge, the edit is repeated if another command has changed them meanwhile.
 func (m *settingCommands) storePolicies(after *policyfile.Policies, edit policyEdit, merge bool) (write, error) {
-	if !after.Empty() {
-		if err := m.requireProtocol(model.Protocol8, m.node.Pool().Members().All(), "ignores policies"); err != nil {
-			return nil, err
-		}
-	}
 	planned, err := m.cfg.Placement.Store(after)
 	if err != nil {
 		return nil, m.invalid(err)

@@ -153,9 +153,6 @@ func checkSharedDisks(spec *guestconfig.Spec) error {
 
 // checkSharedHost refuses a host that is not known to have a watchdog and to reach the disks.
 func (m *protectCommands) checkSharedHost(p *plan, reports sharedReports, id model.NodeID) error {
-	if err := m.requireProtocol(model.Protocol8, model.Nodes(id), "has no watchdog"); err != nil {
-		return err
-	}
 	switch name, report := m.node.MemberName(id), reports[id]; {
 	case report == nil:
 		return refuse(model.CodeNoAnswer, name+" did not report on its watchdog and the shared storage. Check that it is up, and can read the disks.",

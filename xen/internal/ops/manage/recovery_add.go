@@ -152,7 +152,7 @@ func (m *recoveryCommands) planAddRecovery(r request, hosts survey) (*plan, erro
 	return p, m.precheck(p)
 }
 
-// movesRecoveryCopy reports whether a host is to take the recovery copy from another one. After a fail-over, every release can do that.
+// movesRecoveryCopy reports whether a host is to take the recovery copy from another one.
 func movesRecoveryCopy(c *pool.Config, to model.NodeID) bool {
 	return c.Recovery != model.NoNode && to != c.Recovery && c.Former.Empty()
 }
@@ -172,10 +172,6 @@ func (m *recoveryCommands) recoveryHost(p *plan, c *pool.Config, add *v1.AddReco
 		err = refuse(model.CodeRecoveryCopy, text, api.Command("fail-back", p.vm))
 	case c.Homes.Has(host):
 		err = refuse(model.CodeRecoveryCopy, fmt.Sprintf("%s is a host of %s. A recovery copy needs a third host.", add.On, p.vm), "")
-	case movesRecoveryCopy(c, host) && !m.node.Engine().CanRetain():
-		text := fmt.Sprintf("%s already has a recovery copy, on %s. Remove that one first, or upgrade all members so that it can move.",
-			p.vm, m.node.MemberName(c.Recovery))
-		err = refuse(model.CodeRecoveryCopy, text, api.Command("recovery", "remove", p.vm))
 	case c.Shared:
 		err = refuse(model.CodeSharedStorage, p.vm+" is on shared storage, which Holdfast does not copy. Use the storage's own replication.", "")
 	case c.Level == model.LevelNone:
@@ -213,9 +209,6 @@ func withoutRecoveryCopy(s node.RecoverySettings, c *pool.Config) node.RecoveryS
 // admitRecovery refuses a recovery host that could not keep the copy or boot the guest.
 func (m *recoveryCommands) admitRecovery(p *plan, c *pool.Config, bridges *v1.BridgeMap, hosts survey) error {
 	h, first := m.admission.surveyed(hosts, p.order.Node), p.order.Node != c.Recovery
-	if err := m.requireProtocol(model.Protocol8, c.Hosts().With(h.id), "has no recovery copies"); err != nil {
-		return err
-	}
 	if !first && bridges == nil {
 		return nil
 	}
@@ -265,5 +258,5 @@ func checkRecoveryHost(spec *guestconfig.Spec, h host) error {
 	case h.Unsupported != "":
 		return fmt.Errorf("%s could not run %s: %s", h.name, vm, h.Unsupported)
 	}
-	return checkSectorSize(spec, h)
+	return nil
 }

@@ -222,7 +222,7 @@ func (m *backupCommands) checkCopyToReplace(p *plan, with *replacement) error {
 	case with.revision != "" && with.revision != c.Gen.String():
 		return m.explain(p, model.CodeChanged, "")
 	}
-	return cmp.Or(m.checkNoUnmanagedDomain(&c), m.requireProtocol(model.Protocol7, c.Homes, "treats a restore as corruption"))
+	return m.checkNoUnmanagedDomain(&c)
 }
 
 // spaceToStage returns what it takes to stage some bytes, and then to write them to the VM's disks.

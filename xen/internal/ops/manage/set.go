@@ -31,25 +31,18 @@ type ownDocument struct {
 
 	noun, unset string // what answers call the setting, and its default
 	advice      string // follows the refusal of a value
-
-	// Any value but the default needs members that speak protocol. shortcoming is what earlier ones would do.
-	protocol    uint8
-	shortcoming string
 }
 
 var ownDocuments = map[string]ownDocument{
 	"failure-detection": {
 		number: node.DocumentFailureDetection, noun: "failure detection time", unset: "2000 ms",
-		encode:   func(value string) any { return node.FailureDetection{Milliseconds: setting.Milliseconds(value)} },
-		advice:   " For a longer time, raise patience in " + node.ConfigFile + " on each member.",
-		protocol: model.Protocol7, shortcoming: "cannot detect failures sooner",
+		encode: func(value string) any { return node.FailureDetection{Milliseconds: setting.Milliseconds(value)} },
+		advice: " For a longer time, raise patience in " + node.ConfigFile + " on each member.",
 	},
 	"latency-target": {
 		number: node.DocumentLatencyTarget, noun: "latency target", unset: "automatic",
-		encode:   func(value string) any { return guest.LatencyTarget{Milliseconds: setting.Milliseconds(value)} },
-		protocol: model.Protocol7, shortcoming: "ignores latency targets",
+		encode: func(value string) any { return guest.LatencyTarget{Milliseconds: setting.Milliseconds(value)} },
 	},
-	// This needs no protocol: a home of an earlier release makes checkpoints cooperative, and the status says so.
 	"checkpoint-method": {
 		number: node.DocumentCheckpointMethod, noun: "checkpoint method", unset: "the default, transparent",
 		encode: func(value string) any { return guest.CheckpointMethod{Method: hypervisor.Method(value)} },
@@ -103,23 +96,18 @@ func (m *settingCommands) addVMFields(p *plan, set *v1.Set) ([]write, error) {
 	case c.Level == model.LevelFT && set.CheckpointMethod != nil && *set.CheckpointMethod != string(hypervisor.Cooperative):
 		p.warning += " Where that is not possible, checkpoints stay cooperative: " + api.Command("status", p.vm) + " says which are in use."
 	}
-	return m.addFields(p, set, id, c.Homes, "holdfast set --help")
+	return m.addFields(p, set, id, "holdfast set --help")
 }
 
 // addFields checks the settings in a request's own fields, adds them to the words of a plan, and returns their writes. They belong to a
-// VM, or to the pool if that is 0, and some members act on them.
-func (m *settingCommands) addFields(p *plan, request proto.Message, vm model.VMID, members model.NodeSet, help string) (writes []write, err error) {
+// VM, or to the pool if that is 0.
+func (m *settingCommands) addFields(p *plan, request proto.Message, vm model.VMID, help string) (writes []write, err error) {
 	for _, s := range fieldsOf(request) {
 		d, given := ownDocuments[s.Name], s.FromField(request)
 		value, err := s.Parse(given)
 		if err != nil {
 			text := fmt.Sprintf("The %s must be %s, not %s.%s", d.noun, s.Type.Range, spoken(given, strconv.Quote(given)), d.advice)
 			return nil, refuse(model.CodeInvalid, text, help)
-		}
-		if value != "" && value != s.Default {
-			if err := m.requireProtocol(d.protocol, members, d.shortcoming); err != nil {
-				return nil, err
-			}
 		}
 		if vm != 0 {
 			d.noun += " of " + p.vm

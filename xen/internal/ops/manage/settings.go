@@ -22,23 +22,19 @@ func (m *settingCommands) planSettings(r request) (*plan, error) {
 	changes := asked.GetValues()
 	detection := cmp.Or(time.Duration(asked.GetFailureDetectionMs())*time.Millisecond, node.DefaultFailureDetection)
 	if len(changes) > 0 && detection == m.node.FailureDetection() {
-		asked = nil // a form sends back what it was shown, which must also work beside an earlier release
+		asked = nil // a form sends back what it was shown
 	}
-	writes, err := m.addFields(p, asked, 0, m.node.Pool().Members().All(), help)
+	writes, err := m.addFields(p, asked, 0, help)
 	if err == nil && len(changes) > 0 {
 		var w write
 		w, err = m.addValues(p, changes)
 		writes = append(writes, w)
 	}
-	switch old := m.cannotWriteTogether(); {
+	switch {
 	case err != nil:
 		return nil, err
 	case len(writes) == 0:
 		return nil, refuse(model.CodeInvalid, noSetting, help)
-	case len(writes) > 1 && old != "": // earlier releases refuse this too
-		text := "The failure detection time cannot change together with other settings while " + old +
-			" may run an earlier release. Give it in a command of its own."
-		return nil, refuse(model.CodeInvalid, text, help)
 	}
 	return p, m.rewrite(r, p, writes...)
 }

@@ -42,9 +42,6 @@ func (m *powerCommands) planStop(r request) (*plan, error) {
 		return n.Write(key, guest.ShutdownTime{Seconds: r.ShutdownSeconds, Gen: n.Pool().VM(c.VM).Gen})
 	}
 	if r.ShutdownSeconds != nil {
-		if err := m.requireProtocol(model.Protocol7, model.Nodes(c.Primary), "allows every VM a minute to shut down"); err != nil {
-			return nil, err
-		}
 		if m.cfg.Inventory.Unsettled(&c).Has(c.Primary) && !r.UntilBoot {
 			p.order = writeTime()
 			return p, nil

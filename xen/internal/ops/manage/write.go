@@ -1,9 +1,7 @@
 package manage
 
 import (
-	"context"
 	"errors"
-	"fmt"
 
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
@@ -28,17 +26,10 @@ func (m *core) overwrite(r request, p *plan, key model.DocumentKey, document any
 	return m.rewrite(r, p, m.replace(p, key, document))
 }
 
-// rewrite has a plan make some writes in one entry of the log, so that all of them happen or none. An earlier release cannot read such an
-// entry: while the pool may have one, they are made one after the other, as that release does.
+// rewrite has a plan make some writes in one entry of the log, so that all of them happen or none.
 func (m *core) rewrite(r request, p *plan, writes ...write) (err error) {
 	if r.UntilBoot {
 		return refuse(model.CodeInvalid, "A setting cannot be limited to the next boot.", "")
-	}
-	if old := m.cannotWriteTogether(); old != "" && len(writes) > 1 {
-		if r.DryRun {
-			p.warning += " " + old + " may run an earlier release, so the keys are stored one after the other."
-		}
-		writes, p.followUp = writes[:1], m.writeInTurn(writes[1:], old)
 	}
 	if p.order, err = together(writes); err != nil {
 		return refuse(model.CodeInvalid, capitalize(err.Error())+".", "")
@@ -68,26 +59,4 @@ func together(writes []write) (model.Order, error) {
 		orders = append(orders, order)
 	}
 	return pool.Together(orders...), nil
-}
-
-// cannotWriteTogether names a member that is not known to read an entry with several documents, or returns "". One that is unreachable
-// counts too, since the entry would stop it when it returns.
-func (m *core) cannotWriteTogether() string {
-	for _, other := range m.node.Others() {
-		if other.Protocol < model.Protocol9 {
-			return m.node.MemberName(other.ID)
-		}
-	}
-	return ""
-}
-
-func (m *core) writeInTurn(writes []write, old string) func(context.Context) error {
-	return func(ctx context.Context) error {
-		for _, w := range writes {
-			if err := m.node.Rewrite(ctx, w); err != nil {
-				return fmt.Errorf("only some of the keys are stored, because %s may run an earlier release: %w", old, err)
-			}
-		}
-		return nil
-	}
 }

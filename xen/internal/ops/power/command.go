@@ -18,7 +18,6 @@ import (
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/ops/upgrade"
-	"holdfast/xen/internal/pool/cluster"
 )
 
 // CancelCommand ends a power-down.
@@ -48,8 +47,6 @@ type Plan struct {
 	// replaces is the time of a power-down that is over, although the record may not say so yet.
 	replaces time.Time
 }
-
-func isOld(err error) bool { return errors.Is(err, cluster.ErrUnsupported) }
 
 // Plan checks a request, and changes nothing. Its refusals are of the type upgrade.Refusal. A degraded pool is no reason for one: the
 // power fails in any case.
@@ -106,8 +103,6 @@ func (c *Controller) plan(q Request, s *survey) (*Plan, error) {
 func (p *Plan) chooseHosts(c *Controller, hosts model.NodeSet, s *survey) {
 	for id := range hosts.All() {
 		switch r, name := s.reports[id], c.node.MemberName(id); {
-		case isOld(s.errors[id]):
-			p.Warning += " " + name + " runs an earlier release, and has to be powered off by hand."
 		case r == nil:
 			p.Warning += " " + name + " does not answer, and is not powered off."
 		case !r.CanPowerOff:

@@ -128,10 +128,8 @@ func (s *survey) hasBooted(r *record) bool {
 
 // quiet reports whether no host needs another one any more.
 func (s *survey) quiet() bool {
-	for _, err := range s.errors {
-		if !isOld(err) {
-			return false
-		}
+	if len(s.errors) > 0 {
+		return false
 	}
 	return !slices.ContainsFunc(slices.Collect(maps.Values(s.reports)), func(r *report) bool { return r.Copying })
 }

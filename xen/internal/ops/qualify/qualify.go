@@ -117,8 +117,6 @@ type host struct {
 func ask[Result, Argument any](ctx context.Context, s *Service, h host, method string, a Argument, timeout time.Duration) (*Result, error) {
 	result, err := cluster.Ask[call[Argument], Result](ctx, s.cfg.Cluster, h.id, method, &call[Argument]{h.run, a}, timeout)
 	switch {
-	case errors.Is(err, cluster.ErrUnsupported):
-		return nil, refuse("%s runs an earlier release. Upgrade it first.", h.name)
 	case errors.As(err, new(cluster.MethodError)):
 		return nil, refuse("%s: %v", h.name, err)
 	case err != nil:

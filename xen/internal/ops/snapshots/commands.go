@@ -60,7 +60,7 @@ func (k *Keeper) CheckOtherHome(ctx context.Context, name string) (host model.No
 		return host, why
 	}
 	_, err = cluster.Ask[string, struct{}](ctx, k.cfg.Cluster, host, methodCheck, &name, 0)
-	if errors.Is(err, cluster.ErrUnsupported) || errors.As(err, new(cluster.MethodError)) { // a slow answer is no refusal
+	if errors.As(err, new(cluster.MethodError)) { // a slow answer is no refusal
 		return host, reasonOf(err)
 	}
 	return host, ""

@@ -145,20 +145,6 @@ func (k *Keeper) cancelFetches(except []string) {
 	}
 }
 
-// noteOldHome records it if a home lacks a snapshot because it runs an earlier release, which cannot say so itself.
-func (p *pass) noteOldHome(ctx context.Context, vm *vmState, e catalogue.Entry) error {
-	host, why := vm.lacking(&e)
-	if why != catalogue.Copying || p.asked.Has(host) {
-		return nil
-	}
-	_, err := p.askState(ctx, host, e.ID)
-	if errors.Is(err, cluster.ErrUnsupported) {
-		return p.withdraw(ctx, vm, e, host, err)
-	}
-	p.asked = p.asked.With(host)
-	return err
-}
-
 func (k *Keeper) askState(ctx context.Context, host model.NodeID, id string) (*state, error) {
 	return cluster.Ask[string, state](ctx, k.cfg.Cluster, host, methodState, &id, 0)
 }

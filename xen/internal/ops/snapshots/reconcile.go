@@ -87,7 +87,6 @@ type pass struct {
 	files       []snapstore.Manifest // those that no catalogue has accounted for yet
 	unreadable  error                // why files is empty
 	listed      []string             // the IDs in the catalogues of the VMs that concern this host
-	asked       model.NodeSet        // the hosts that noteOldHome need not ask again
 	stillAsking map[string]time.Time // the next askingSince
 }
 
@@ -155,6 +154,9 @@ func (p *pass) remove(ctx context.Context, vm *vmState, d catalogue.Deletion) er
 	})
 }
 
+// reasonNotUpgraded is what earlier releases stored in Entry.Missing for a home that had no snapshots yet.
+const reasonNotUpgraded = "it runs an earlier release"
+
 // settle takes the next step for a snapshot that is listed.
 func (p *pass) settle(ctx context.Context, vm *vmState, e catalogue.Entry, has bool) error {
 	switch self := p.node.Self(); {
@@ -162,14 +164,12 @@ func (p *pass) settle(ctx context.Context, vm *vmState, e catalogue.Entry, has b
 		return p.enter(ctx, vm.owner, e)
 	case !has && e.Holders.Has(self), p.unreadable != nil:
 		return p.withdraw(ctx, vm, e, self, cmp.Or(p.unreadable, errors.New("its files are gone or unreadable")))
-	case !has && e.Missing[self] == reasonOf(cluster.ErrUnsupported): // this host has been upgraded
+	case !has && e.Missing[self] == reasonNotUpgraded:
 		return p.withdraw(ctx, vm, e, self, nil)
 	case !has && catalogue.Homes(&vm.config).Has(self):
 		return p.startFetch(ctx, vm, e)
 	case has && !(vm.config.Homes | vm.config.Former).Has(self):
-		return errors.Join(p.noteOldHome(ctx, vm, e), p.retire(ctx, vm, e))
-	case has:
-		return p.noteOldHome(ctx, vm, e)
+		return p.retire(ctx, vm, e)
 	}
 	return nil
 }

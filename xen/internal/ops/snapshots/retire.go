@@ -68,9 +68,6 @@ func (k *Keeper) setRetiring(id string) {
 // askVerified returns nil if a host keeps a snapshot, and has verified it.
 func (k *Keeper) askVerified(ctx context.Context, host model.NodeID, v verification) error {
 	s, err := cluster.Ask[verification, state](ctx, k.cfg.Cluster, host, methodVerified, &v, 0)
-	if errors.Is(err, cluster.ErrUnsupported) { // an earlier release can only say that it has the files
-		s, err = k.askState(ctx, host, v.ID)
-	}
 	if err == nil && !s.Kept {
 		return errLater
 	}

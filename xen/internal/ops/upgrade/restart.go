@@ -7,10 +7,8 @@ import (
 	"time"
 
 	"holdfast/engine/model"
-	"holdfast/xen/api"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/core/node"
-	"holdfast/xen/internal/pool/cluster"
 	"holdfast/xen/internal/pool/settings"
 )
 
@@ -50,9 +48,6 @@ func describeCurrent(m Member) string {
 
 func (s *Survey) checkRestart(m Member) error {
 	switch {
-	case errors.Is(m.Err, cluster.ErrUnsupported):
-		return Refuse(model.CodeOldMember, "sudo "+api.Command("upgrade", m.Name),
-			"%s runs an earlier release, which other members cannot restart. Run the command on %[1]s.", m.Name)
 	case m.Err != nil:
 	case m.Problem != "":
 		return Refuse(model.CodeFailed, "", "The daemon that is installed on %s would not start: %s.", m.Name, m.Problem)

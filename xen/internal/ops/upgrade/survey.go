@@ -63,9 +63,7 @@ type Member struct {
 	ID   model.NodeID
 	Name string
 	State
-	// Err is cluster.ErrUnsupported if the member is there but runs an earlier release. State then has only the version, and
-	// with any other error nothing.
-	Err error
+	Err error // why the member has not answered; State is empty then
 }
 
 // Survey is what all members have just said, in the order of their numbers.
@@ -106,19 +104,11 @@ func (c *Coordinator) Survey(ctx context.Context) (*Survey, error) {
 
 func (c *Coordinator) ask(ctx context.Context, m *Member) {
 	state, err := cluster.Ask[struct{}, State](ctx, c.cfg.Cluster, m.ID, methodState, &struct{}{}, surveyTimeout)
-	switch m.Err = err; {
-	case err == nil:
-		m.State = *state
-	case errors.Is(err, cluster.ErrUnsupported): // every release tells its version in any reply
-		reply, err := c.cfg.Cluster.Call(ctx, m.ID, cluster.Request{})
-		if err != nil {
-			m.Err = err
-			return
-		}
-		m.Version = reply.Version
-	default:
+	if err != nil {
+		m.Err = err
 		return
 	}
+	m.State = *state
 	_ = c.node.Do(func() { c.cfg.Inventory.SetDaemon(m.ID, m.Version, m.Daemon) }) // or the daemon ends
 }
 
@@ -138,7 +128,7 @@ func (s *Survey) Degraded() *Refusal {
 		return Refuse(model.CodeNoMajority, "holdfast status", "This member has no quorum.")
 	}
 	for _, m := range s.Members {
-		if m.Err != nil && !errors.Is(m.Err, cluster.ErrUnsupported) {
+		if m.Err != nil {
 			return Refuse(model.CodeNotProtected, "holdfast status", "The pool is not fully redundant: %s does not answer.", m.Name)
 		}
 	}

@@ -52,7 +52,7 @@ type Coordinator struct {
 func New(cfg Config) *Coordinator {
 	c := &Coordinator{cfg: cfg, node: cfg.Node, started: time.Now()}
 	c.daemon.Store(&cluster.Daemon{Installed: cfg.Version, Boot: cfg.Boot})
-	cfg.Inventory.SetDaemon(cfg.Node.Self(), cfg.Version, *c.daemon.Load()) // a status without it would be that of an earlier release
+	cfg.Inventory.SetDaemon(cfg.Node.Self(), cfg.Version, *c.daemon.Load())
 	cfg.Cluster.OnRequest(func(_ context.Context, q *cluster.Request, r *cluster.Reply) {
 		if q.Machine {
 			r.Daemon = c.daemon.Load()

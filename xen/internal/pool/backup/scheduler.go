@@ -111,7 +111,7 @@ func (s *Scheduler) Run() {
 }
 
 // check begins the backups that are due, and returns the orders that record which schedules are on. Every member writes those, so
-// that a backup becomes overdue also on a host that is down or has an earlier release.
+// that a backup becomes overdue also on a host that is down.
 func (s *Scheduler) check() (orders []model.Order) {
 	n := s.node
 	if !n.Decides() { // the VMs may have moved, and no backup could be recorded

@@ -78,9 +78,6 @@ func (c *Cluster) nextOrder() model.Order {
 	if !described || stored != now {
 		return n.Write(key, now)
 	}
-	if order := c.recordDowngrade(now.Protocol); order.Kind != 0 {
-		return order
-	}
 	if len(c.cfg.Invitations) > 0 && n.Pool().Document(invitationsKey).Revision == 0 {
 		return n.Write(invitationsKey, c.cfg.Invitations)
 	}
@@ -90,23 +87,6 @@ func (c *Cluster) nextOrder() model.Order {
 	for _, next := range c.pending {
 		if order := next(); order.Kind != 0 {
 			return order
-		}
-	}
-	return model.Order{}
-}
-
-// recordDowngrade returns the order that corrects the recorded protocol of another member, or a zero order. A release from before
-// that field leaves it as it is. own is this member's protocol, above which it cannot tell that of the others.
-func (c *Cluster) recordDowngrade(own uint8) model.Order {
-	for _, other := range c.node.Others() {
-		if !other.Heard || other.Protocol <= model.Protocol1 { // that version is assumed until the first heartbeat
-			continue
-		}
-		key := model.DocumentKey{Node: other.ID, Number: node.DocumentMember}
-		var stored node.MemberDocument
-		if c.node.Read(key, &stored) && other.Protocol < min(own, stored.Protocol) {
-			stored.Protocol = other.Protocol
-			return c.node.Write(key, stored)
 		}
 	}
 	return model.Order{}

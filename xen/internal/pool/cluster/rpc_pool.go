@@ -32,8 +32,8 @@ type idleConn struct {
 
 // get returns a connection on which the member has just answered an empty request within the timeout, or nil.
 //
-// The member may have rebooted, the link may have failed, and an earlier release closes the connection after one reply. The real
-// request must not be the one that finds this out: it may have had an effect, so it could not be sent again.
+// The member may have rebooted, or the link may have failed. The real request must not be the one that finds this out:
+// it may have had an effect, so it could not be sent again.
 func (p *connPool) get(ctx context.Context, to model.NodeID, timeout time.Duration) net.Conn {
 	conn := p.pop(to)
 	if conn == nil {

@@ -170,7 +170,7 @@ type Readiness struct {
 	// Voters are those of its own control log. CanVote is false while it has to catch up with that log.
 	Voters  model.NodeSet `json:"voters"`
 	CanVote bool          `json:"canVote"`
-	// Applied is its position in that log. Earlier releases omit it.
+	// Applied is its position in that log.
 	Applied uint64 `json:"applied,omitempty"`
 	// Broken, Stale and Unbootable are as in Reply, but as of the host's last check.
 	Broken     map[string]string `json:"broken,omitempty"`
@@ -180,7 +180,7 @@ type Readiness struct {
 	Unchecked bool `json:"unchecked,omitempty"`
 	// Changed are the VMs whose copy it has found changed from dom0. Its alarms say so too, but reach the control log seconds later.
 	Changed []model.VMID `json:"changed,omitempty"`
-	// Corrupt is as in Reply. It is nil only from an earlier release.
+	// Corrupt is as in Reply. It is never nil, because release efa71654 ignores it then.
 	Corrupt map[string]string `json:"wrong,omitzero"`
 	// CorruptDigests tell whether two copies have the same corrupt blocks, of which Corrupt names only the first.
 	CorruptDigests map[model.VMID]uint32 `json:"wrongDigests,omitempty"`
@@ -243,8 +243,6 @@ type HomeState struct {
 	BootFailure string `json:"bootFailure,omitempty"`
 	// Settled means that the VM is off, and that the host has released its guest and disks.
 	Settled bool `json:"settled,omitempty"`
-	// Reserved means that the host is about to restore the VM, which is off. Only earlier releases read it.
-	Reserved bool `json:"reserved,omitempty"`
 	// Checking means that a check is under way, and has passed Checked bytes. Changed is its result.
 	Checking bool  `json:"checking,omitempty"`
 	Checked  int64 `json:"checked,omitempty"`

@@ -8,7 +8,6 @@ import (
 	"holdfast/engine/mirror"
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
-	"holdfast/xen/internal/pool/cluster"
 )
 
 // An override can make the log forget that one copy of a VM went on alone. The engine notices that when the VM starts while both its homes
@@ -99,7 +98,7 @@ func (k *Keeper) compareHomes(ctx context.Context, c *pool.Config) (lacking mode
 	return lacking, nil
 }
 
-// recordOn returns the record of a host's copy. It is nil if the host needs no copy and has none, or runs a release without records.
+// recordOn returns the record of a host's copy. It is nil if the host needs no copy and has none.
 func (k *Keeper) recordOn(ctx context.Context, host model.NodeID, c *pool.Config) (*model.CopyRecord, error) {
 	var name string
 	var heard model.NodeSet
@@ -114,8 +113,6 @@ func (k *Keeper) recordOn(ctx context.Context, host model.NodeID, c *pool.Config
 	}
 	contents, err := k.Contents(ctx, host, c.VM)
 	switch {
-	case errors.Is(err, cluster.ErrUnsupported):
-		return nil, nil
 	case err != nil:
 		return nil, fmt.Errorf("%s cannot examine its copy: %w", name, err)
 	case contents.Record == nil && c.InSync.Has(host): // its data may have outlasted the record

@@ -1,18 +1,13 @@
 package copies
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"slices"
 
-	"holdfast/engine"
 	"holdfast/engine/model"
 	"holdfast/engine/planted"
 	"holdfast/engine/pool"
 	"holdfast/engine/runner"
-	"holdfast/xen/internal/core/node"
-	"holdfast/xen/internal/pool/cluster"
 	"holdfast/xen/internal/vm/volume"
 )
 
@@ -46,7 +41,7 @@ func (k *Keeper) eraseLeftover(ctx context.Context, t *task) (err error) {
 	for host := range sources.All() {
 		var source volume.Contents
 		source, err = k.Contents(ctx, host, t.vm.VM)
-		if isWhole(&source) || errors.Is(err, cluster.ErrUnsupported) {
+		if isWhole(&source) {
 			return k.eraseFor(ctx, t, sources, source.Record)
 		}
 	}
@@ -80,30 +75,14 @@ func (k *Keeper) eraseFor(ctx context.Context, t *task, sources model.NodeSet, s
 
 func isWhole(c *volume.Contents) bool { return c.Record != nil && !c.Record.Partial && !c.Doubtful }
 
-// AnyReportsBadBlocks reports whether one of some hosts runs a release that says which blocks its copy lacks. It is for the loop.
-func AnyReportsBadBlocks(n *node.Node, hosts model.NodeSet) bool {
-	// Others has the protocol that both sides speak, which is never newer than this member's.
-	needed := min(model.Protocol12, cmp.Or(n.Settings().Protocol, model.NewestProtocol()))
-	reports := func(other engine.Sight) bool { return hosts.Has(other.ID) && other.Protocol >= needed }
-	return hosts.Has(n.Self()) || slices.ContainsFunc(n.Others(), reports)
-}
-
 // haveEveryBlock reports whether each of some hosts says that its copy of a VM is complete, and has no bad block. That is enough, because
-// a first copy reads every block, and both sides list those that the source could not supply. An earlier release keeps its list to
-// itself, so its word counts only beside that of a later one.
+// a first copy reads every block, and both sides list those that the source could not supply.
 func (k *Keeper) haveEveryBlock(ctx context.Context, c *pool.Config, hosts, heard model.NodeSet) bool {
-	if current := c.InSync.With(c.Recovery) & heard; hosts&^current != 0 {
-		return false
-	}
-	var reported bool
-	if err := k.node.Do(func() { reported = AnyReportsBadBlocks(k.node, hosts) }); err != nil || !reported {
+	if current := c.InSync.With(c.Recovery) & heard; hosts.Empty() || hosts&^current != 0 {
 		return false
 	}
 	for host := range hosts.All() {
 		contents, err := k.Contents(ctx, host, c.VM)
-		if errors.Is(err, cluster.ErrUnsupported) {
-			continue // the log's word has to do
-		}
 		damaged := contents.BadBlocks > 0 && !planted.On(planted.DaemonIgnoresDamage)
 		if err != nil || !isWhole(&contents) || contents.Behind || damaged {
 			return false

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"holdfast/engine/model"
-	"holdfast/xen/internal/pool/cluster"
 )
 
 // offerPatience is how long an offer may stand still before operators hear of it. A home that is opening its copy refuses for a moment.
@@ -31,7 +30,7 @@ func (k *Keeper) offerVersions(ctx context.Context, t *task, hosts model.NodeSet
 	}
 	next, err := t.volume.OfferVersions(ctx, hosts, o.next)
 	switch {
-	case err == nil, errors.Is(err, cluster.ErrUnsupported):
+	case err == nil:
 		return false, nil
 	case next != o.next:
 		o = offer{gen: o.gen, next: next, advanced: k.node.Uptime()}

@@ -18,7 +18,7 @@ const (
 	methodRegrow = "regrow"
 )
 
-// Contents returns what a host's copy of a VM holds. The error is cluster.ErrUnsupported if the host runs a release without records.
+// Contents returns what a host's copy of a VM holds.
 func (k *Keeper) Contents(ctx context.Context, host model.NodeID, vm model.VMID) (volume.Contents, error) {
 	reply, err := cluster.Ask[model.VMID, volume.Contents](ctx, k.cfg.Cluster, host, methodRecord, &vm, 0)
 	if err != nil {

@@ -31,8 +31,7 @@ func (inv *Inventory) Broken(host model.NodeID) map[string]string {
 	return found
 }
 
-// BrokenToDo returns a to-do, without its text, for those in Broken whose cause has a code of its own. A host of an earlier release
-// reports none.
+// BrokenToDo returns a to-do, without its text, for those in Broken whose cause has a code of its own.
 func (inv *Inventory) BrokenToDo(host model.NodeID) map[string]todo.Item {
 	if host != inv.node.Self() {
 		return inv.members[host].brokenToDo
@@ -150,7 +149,7 @@ func (inv *Inventory) PrepareGrowth(ctx context.Context, home model.NodeID, vm m
 	case err != nil:
 		return err
 	case r.Grow == nil:
-		return errors.New("it runs an earlier release, which cannot grow disks")
+		return errors.New("it has not answered the request")
 	case *r.Grow != "":
 		return errors.New(*r.Grow)
 	}

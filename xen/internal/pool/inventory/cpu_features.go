@@ -8,7 +8,6 @@ import (
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/base/capability"
 	"holdfast/xen/internal/core/health"
-	"holdfast/xen/internal/core/node"
 	"holdfast/xen/internal/vm/guestconfig"
 )
 
@@ -32,27 +31,17 @@ func (inv *Inventory) reportProcessors() {
 	inv.cpuSensor.Report(faults...)
 }
 
-// checkProcessors judges a VM on its primary, which knows the guest. The secondary stands in for a primary of an earlier release.
+// checkProcessors judges a VM on its primary, which knows the guest.
 func (inv *Inventory) checkProcessors(c *pool.Config) error {
-	if c.Level != model.LevelFT || c.Off {
+	self := inv.node.Self()
+	if c.Level != model.LevelFT || c.Off || c.Primary != self {
 		return nil
 	}
-	self, secondary := inv.node.Self(), c.Partner(c.Primary)
 	spec, v := inv.Spec(c.VM), inv.cfg.Guests.Find(c.VM)
-	switch {
-	case spec == nil || v == nil:
-	case self == c.Primary && v.State().Domain != nil:
-		return spec.WithFeatures(v.CPUFeatures()).CheckProcessors(inv.host(self), inv.host(secondary))
-	case self == secondary && !inv.reportsProcessors(c.Primary):
-		return spec.CheckProcessors(inv.host(c.Primary), inv.host(self))
+	if spec == nil || v == nil || v.State().Domain == nil {
+		return nil
 	}
-	return nil
-}
-
-func (inv *Inventory) reportsProcessors(host model.NodeID) bool {
-	var member node.MemberDocument
-	inv.node.Read(model.DocumentKey{Node: host, Number: node.DocumentMember}, &member)
-	return member.Protocol >= model.Protocol11
+	return spec.WithFeatures(v.CPUFeatures()).CheckProcessors(inv.host(self), inv.host(c.Partner(self)))
 }
 
 // featuresOf returns the CPU features of a guest on this host, which need not be the pool's yet, or "". It is not for the loop.

@@ -24,8 +24,7 @@ func ListsDisc(documents node.Documents, id string) bool {
 }
 
 // lacksDisc says that a host lacks one of the pool's images that a VM has in a drive, or returns "". The guest would find that drive
-// empty, and may need it to boot. A host of an earlier release reports no images, and has none. An image that was deleted is no
-// obstacle: the drive is empty on every host.
+// empty, and may need it to boot. An image that was deleted is no obstacle: the drive is empty on every host.
 func (inv *Inventory) lacksDisc(host model.NodeID, vm string) string {
 	if inv.node.Document(model.DocumentKey{Number: node.DocumentDiscs}).Revision == 0 {
 		return ""

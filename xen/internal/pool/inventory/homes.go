@@ -53,8 +53,8 @@ func (inv *Inventory) AskHomes(ctx context.Context, c *pool.Config, hosts model.
 	states := map[model.NodeID]cluster.HomeState{}
 	q := cluster.Request{Runs: c.VM, Home: &cluster.HomeRequest{VM: c.VM, Check: check}}
 	inv.cfg.Cluster.CallAll(ctx, hosts, q, func(host model.NodeID, r *cluster.Reply) {
-		if r.Home == nil { // an earlier release
-			r.Home = &cluster.HomeState{Gen: c.Gen, Guest: r.Runs, Settled: c.Off && !r.Runs}
+		if r.Home == nil { // its daemon is ending
+			return
 		}
 		r.Home.Running = r.Runs
 		states[host] = *r.Home
@@ -155,7 +155,6 @@ func (inv *Inventory) answerHome(q *cluster.HomeRequest) *cluster.HomeState {
 			o := disks.Offline()
 			state.Settled, state.Changed, state.Checking, state.Checked = c.Off && o.Closed, o.Changed, o.Checking, o.Checked
 			state.Stale, state.Failure = disks.Stale(), disks.Failure()
-			state.Reserved = c.Off && inv.cfg.Replacing(c.VM)
 			name = v.Definition().Name
 		}
 		s := v.State()

@@ -45,9 +45,6 @@ type Config struct {
 	Root       string                // the directory that has this machine's /sys; empty: the member is simulated
 
 	ToolstackChecker capability.ToolstackChecker // may be nil
-
-	// Replacing reports whether a VM is stopped so that its disks can be replaced. It is called in the loop, for earlier releases.
-	Replacing func(model.VMID) bool
 }
 
 // Inventory is what one member knows of all of them.

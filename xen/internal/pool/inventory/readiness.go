@@ -26,7 +26,5 @@ func (inv *Inventory) NoteReadiness(id model.NodeID, r *cluster.Readiness) {
 	inv.space[id] = r.Space
 	inv.keptVersions[id] = r.KeptVersions
 	inv.members[id].verified = r.Verified
-	if r.Corrupt != nil {
-		inv.members[id].corrupt = r.Corrupt
-	}
+	inv.members[id].corrupt = r.Corrupt
 }

@@ -20,8 +20,7 @@ func (inv *Inventory) scanUnprotected() {
 	inv.node.Post(func() { inv.unprotected[inv.node.Self()] = inv.outsidePool(names) })
 }
 
-// Unprotected returns the guests that ran on a host at its last report, and that are not in the pool. A host of an earlier release
-// reports none.
+// Unprotected returns the guests that ran on a host at its last report, and that are not in the pool.
 func (inv *Inventory) Unprotected(host model.NodeID) []string {
 	return inv.outsidePool(inv.unprotected[host]) // one may have been protected since
 }

@@ -85,7 +85,7 @@ func (c *Checker) lacksEvidence(f *facts, id model.NodeID) bool {
 	state, err := cluster.AskOver[carrierQuestion, carrierState](ctx, c.cfg.Cluster, id, f.linkTo(id), methodCarrier, q)
 	waited := time.Since(o.began)
 	switch {
-	case errors.Is(err, cluster.ErrUnsupported): // it can give none
+	case errors.Is(err, cluster.ErrUnsupported): // its hypervisor sends no probes, so it can give none
 		return false
 	case err != nil:
 	case state.Waiting:

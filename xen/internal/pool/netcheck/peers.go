@@ -22,7 +22,7 @@ func (c *Checker) compare(with model.NodeID, own *netprobe.View, delivered func(
 	defer cancel()
 	theirs, err := cluster.AskOver[netprobe.View, netprobe.View](ctx, c.cfg.Cluster, with, c.facts.Load().linkTo(with), methodCompare, own)
 	if errors.Is(err, cluster.ErrUnsupported) {
-		theirs = &netprobe.View{} // it sends its view when it has been upgraded
+		theirs = &netprobe.View{} // its hypervisor sends no probes
 	} else if err != nil {
 		return
 	}

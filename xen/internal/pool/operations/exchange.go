@@ -2,7 +2,6 @@ package operations
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"time"
 
@@ -41,8 +40,6 @@ type peer struct {
 	running     []string
 	received    uint64 // its newest version that this member has
 	confirmed   uint64 // this member's newest version that it has
-	// earlierRelease says that it has no records. After an upgrade it sends an update by itself.
-	earlierRelease bool
 }
 
 func (r *Registry) greet() {
@@ -63,7 +60,7 @@ func (r *Registry) outdated() (members model.NodeSet) {
 	n := r.cfg.Node
 	heard, _ := n.Reach()
 	for id := range (heard & n.Members().All()).Without(n.Self()).All() {
-		if p := &r.peers[id]; p.confirmed < r.version && !p.earlierRelease {
+		if r.peers[id].confirmed < r.version {
 			members = members.With(id)
 		}
 	}
@@ -116,11 +113,6 @@ func (r *Registry) exchange(ctx context.Context, with model.NodeID) error {
 		return err
 	}
 	theirs, err := cluster.Ask[update, update](ctx, r.cfg.Cluster, with, methodExchange, mine, exchangeTimeout)
-	if errors.Is(err, cluster.ErrUnsupported) {
-		r.mu.Lock()
-		r.peers[with] = peer{earlierRelease: true}
-		r.mu.Unlock()
-	}
 	if err != nil {
 		return err
 	}

@@ -9,8 +9,8 @@
 // The exception is the record of a rollout, which often reboots that owner. Each member ends its copy with the outcome in the pool's log.
 // Likewise, a member that takes back an interrupted revert or restore ends that record for all.
 //
-// Records are not in the control log, so they need no quorum and do not concern members of earlier releases. They are not on disk
-// either: a daemon that starts gets them from the others, and the events are the durable history.
+// Records are not in the control log, so they need no quorum. They are not on disk either: a daemon that starts gets them from the
+// others, and the events are the durable history.
 //
 // A mutex guards the state. Begin and the methods of a Record never wait, and may be called in the node's loop. No goroutine runs
 // while all reachable members are up to date.

@@ -86,26 +86,10 @@ func (c *Controller) publish() model.Order {
 	if mib, was := inv.Capacity(), stored.CapacityMiB; mib != 0 && (was == 0 || max(mib, was)-min(mib, was) > inventory.CapacityTolerance) {
 		now.CapacityMiB = mib
 	}
-	if now.CapacityMiB == stored.CapacityMiB && slices.Equal(now.Unfit, stored.Unfit) || !c.upgraded() {
+	if now.CapacityMiB == stored.CapacityMiB && slices.Equal(now.Unfit, stored.Unfit) {
 		return model.Order{}
 	}
 	return c.node.Write(hostKey(self), now)
-}
-
-// upgraded reports whether all members have had a release with policies. An earlier one follows the rules too, but would move copies
-// for balance, even to hosts that cannot take them.
-func (c *Controller) upgraded() bool {
-	for id := range c.node.Pool().Members().Hosts.All() {
-		if c.published(id).Format != 0 {
-			return true
-		}
-	}
-	for _, other := range c.node.Others() {
-		if other.Protocol < model.Protocol8 {
-			return false
-		}
-	}
-	return true
 }
 
 // Active reports whether the pool has had policies, or knows the capacity of a host. Until then it needs no rules.

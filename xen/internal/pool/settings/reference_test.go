@@ -16,7 +16,7 @@ import (
 const introduction = `# Settings
 
 'holdfast settings KEY=VALUE...' changes settings of the pool, and 'holdfast set NAME KEY=VALUE...' those of a VM, group or host.
-A command applies all its keys or none, [once all members are known to run this release](../limits.md#commands).
+A command applies all its keys or none.
 No daemon has to be restarted. The value 'default' removes a setting.
 A VM inherits the settings of its group, unless it has its own.
 

@@ -24,7 +24,7 @@ const (
 // revocation asks a member to enforce something now. The log alone would get there too, but nobody would know when.
 type revocation struct {
 	UsersRevision     uint64      `json:"usersRevision,omitempty"`     // the answer waits until the member has it
-	PasswordsRevision uint64      `json:"passwordsRevision,omitempty"` // likewise; an earlier release ignores it
+	PasswordsRevision uint64      `json:"passwordsRevision,omitempty"` // likewise
 	Sessions          []loggedOut `json:"sessions,omitempty"`
 	Temporary         string      `json:"temporary,omitempty"` // the name of a temporary viewer
 	AllSessions       bool        `json:"allSessions,omitempty"`
@@ -71,12 +71,11 @@ func (m *Manager) revoke(ctx context.Context, r revocation) (result revoked, unr
 	}
 	calls.Wait()
 	for i, err := range failures {
-		switch {
-		case err == nil:
-			result.Temporary = result.Temporary || results[i].Temporary
-		case !errors.Is(err, cluster.ErrUnsupported): // an earlier release has no remote callers
+		if err != nil {
 			unreached = append(unreached, members[i].Name)
+			continue
 		}
+		result.Temporary = result.Temporary || results[i].Temporary
 	}
 	return result, unreached
 }
@@ -88,7 +87,7 @@ func (m *Manager) RepeatLogOuts(ctx context.Context) {
 		if sessions := m.ledger.untold(id, m.cfg.Clock()); len(sessions) > 0 {
 			calls.Go(func() {
 				_, err := cluster.Ask[revocation, revoked](ctx, m.cfg.Cluster, id, revokeMethod, &revocation{Sessions: sessions}, revokeTimeout)
-				if err == nil || errors.Is(err, cluster.ErrUnsupported) {
+				if err == nil {
 					m.ledger.told(id, sessions, m.cfg.Clock())
 				}
 			})

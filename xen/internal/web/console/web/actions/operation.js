@@ -20,8 +20,6 @@ export const exportMs = 600_000;
 /** @param {Request} request */
 const give = (request) => call("Pool/Do", request, request.createVm?.export && exportMs);
 
-const isBeingUpgraded = () => new Set(live.pool?.status.members?.map(({ version }) => version).filter(Boolean)).size > 1;
-
 /**
  * Makes a dry run. If that is possible, the outcome can run the operation, which is refused if a name has passed to something else by then.
  * @param {Request} request
@@ -91,10 +89,6 @@ async function run(request) {
   for (;;) {
     const answer = await give({ ...request, orderId });
     if (answer.operationId) return { ...outcomeOf(answer), phase: "running", text: "", follows: answer.operationId };
-    if (answer.state === "DONE" && isBeingUpgraded()) {
-      const text = `${answer.text} A host of an earlier release does not report when that is complete, so check the status.`;
-      return { ...outcomeOf(answer), phase: "unknown", text };
-    }
     if (answer.state !== "ACCEPTED" || answer.code !== "") return outcomeOf(answer);
   }
 }
