@@ -49,7 +49,7 @@ func followRecord(ctx context.Context, pool rpc.PoolClient, id string, yield fun
 	request := &v1.WaitOperationRequest{Id: id}
 	for {
 		response, err := operations.Wait(ctx, connect.NewRequest(request))
-		if code := connect.CodeOf(err); code == connect.CodeNotFound || code == connect.CodeUnimplemented {
+		if connect.CodeOf(err) == connect.CodeNotFound {
 			return true
 		}
 		if err != nil {

@@ -3,8 +3,10 @@ package link
 import (
 	"bytes"
 	"crypto/ed25519"
+	"crypto/tls"
 	"log/slog"
 	"net"
+	"os"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -233,6 +235,26 @@ func TestEitherConnectionMayEnd(t *testing.T) {
 	wayOf(t, second, 1, true)
 	wayOf(t, first, 2, false)
 	talk(t, a, b, first, second, 2)
+}
+
+// TestUnnamedMachineIsNotAdmitted: nothing would tell it from a clone.
+func TestUnnamedMachineIsNotAdmitted(t *testing.T) {
+	a, b := twoEnds(t)
+	reached := a.Members[2]
+	a.Members = map[model.NodeID]Member{1: a.Members[1], 2: {Key: reached.Key}} // so it does not connect by itself
+	b.open(t)
+	unnamed, err := certificate(a.Key)
+	require.NoError(t, err)
+	security := a.open(t).security(2, protocolMessages)
+	security.Certificates = []tls.Certificate{unnamed}
+
+	conn, err := tls.Dial("tcp", reached.Addresses[model.LinkA1], security)
+	require.NoError(t, err)
+	defer conn.Close()
+	require.NoError(t, conn.SetDeadline(time.Now().Add(time.Minute)))
+	_, err = conn.Read(make([]byte, 1))
+	require.Error(t, err)
+	require.NotErrorIs(t, err, os.ErrDeadlineExceeded)
 }
 
 func TestHeartbeatCarriesTheEarlierIndex(t *testing.T) {

@@ -7,9 +7,6 @@ import (
 	"strings"
 )
 
-// Daemon is where the package installs the daemon.
-const Daemon = "/usr/sbin/holdfastd"
-
 // CheckDaemon returns the version of the daemon in a file, and an error if it could not start with these arguments. The version is
 // empty if the program does not tell it.
 func CheckDaemon(ctx context.Context, program string, args ...string) (version string, err error) {

@@ -15,8 +15,9 @@ func setCommand(t Terminal) *cobra.Command {
 	keys, help := api.Settings(&v1.Set{})
 	cmd := &cobra.Command{
 		Use: "set NAME KEY=VALUE...", Short: "Change a setting of a VM, host or group",
-		Long: `Changes settings of a VM, host or group. VMs keep running. The keys of one command change together or not at all. The value default removes a key. "holdfast status VM" shows the
-latency target and the checkpoint method, and "holdfast policies" the rest.` + help,
+		Long: `Changes settings of a VM, host or group. VMs keep running. The keys of one command change together or not at all.
+The value default removes a key. "holdfast status VM" shows the latency target and the checkpoint method, and
+"holdfast policies" the rest.` + help,
 		Example: "  holdfast set db latency-target=20ms\n  holdfast set a site=north\n  holdfast set db group=clinic start-order=1\n" +
 			"  holdfast set clinic level=ft second=other-site",
 		Args: func(cmd *cobra.Command, args []string) error {

@@ -98,16 +98,11 @@ func (f *forwarder) deliver(id model.NodeID) {
 		}) != nil || len(actions) == 0 {
 			return
 		}
-		if !heard.Has(id) {
+		if !heard.Has(id) || f.send(id, actions) != nil {
 			f.node.Sleep(retryInterval)
 			continue
 		}
-		switch err := f.send(id, actions); {
-		case err == nil:
-			_ = f.node.Inspect(func(*node.Snapshot) { f.sent[id] = actions[len(actions)-1].Number }) // or the daemon ends
-		default:
-			f.node.Sleep(retryInterval)
-		}
+		_ = f.node.Inspect(func(*node.Snapshot) { f.sent[id] = actions[len(actions)-1].Number }) // or the daemon ends
 	}
 }
 

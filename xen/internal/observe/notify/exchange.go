@@ -98,11 +98,10 @@ func (n *Notifier) share(now time.Time) {
 			answer, err := cluster.Ask[exchange, exchange](ctx, n.cfg.Cluster, id, methodExchange, request, 0)
 			return func() {
 				p.calling, p.tried = false, true
-				switch now := time.Now(); {
-				case err == nil:
+				if now := time.Now(); err == nil {
 					p.sent, p.next = digest, now.Add(exchangeInterval)
 					n.learn(p, answer)
-				default:
+				} else {
 					p.summary, p.next, p.pause = summary{}, now, now.Add(exchangePause)
 				}
 			}

@@ -148,9 +148,7 @@ func (m *core) withPresentClock(vm, config string) string {
 func (m *backupCommands) whileFrozen(ctx context.Context, p *plan, vm *guest.VM, take func()) bool {
 	var agent *guestagent.Agent
 	var err error
-	_ = m.node.Do(func() { // or the daemon ends, and take fails
-		agent, err = vm.Freezer()
-	})
+	_ = m.node.Do(func() { agent, err = vm.Freezer() }) // or the daemon ends, and take fails
 	if agent != nil {
 		err = agent.WhileFrozen(ctx, take)
 	} else {

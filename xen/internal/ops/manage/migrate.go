@@ -80,7 +80,7 @@ func (m *moveCommands) chooseMethod(p *plan, c *pool.Config, method v1.Migration
 		obstacle, instead := m.cfg.Status.Migration(c).GetReason(), p.command+" --shutdown"
 		p.order.Move, p.command = model.MoveLive, p.command+" --live"
 		p.explain = func(code model.Code, _ string) error {
-			if obstacle == "" || code != model.CodeInvalid && code != model.CodeOnlyCopy {
+			if obstacle == "" || code != model.CodeInvalid {
 				return nil
 			}
 			return refuse(code, fmt.Sprintf("%s cannot migrate live, because %s.", p.vm, obstacle), instead)

@@ -41,11 +41,9 @@ func (m *powerCommands) planStop(r request) (*plan, error) {
 	writeTime := func() model.Order {
 		return n.Write(key, guest.ShutdownTime{Seconds: r.ShutdownSeconds, Gen: n.Pool().VM(c.VM).Gen})
 	}
-	if r.ShutdownSeconds != nil {
-		if m.cfg.Inventory.Unsettled(&c).Has(c.Primary) && !r.UntilBoot {
-			p.order = writeTime()
-			return p, nil
-		}
+	if r.ShutdownSeconds != nil && m.cfg.Inventory.Unsettled(&c).Has(c.Primary) && !r.UntilBoot {
+		p.order = writeTime()
+		return p, nil
 	}
 	p.prepare = func(ctx context.Context) error {
 		return n.Rewrite(ctx, func() (model.Order, error) { return writeTime(), nil })

@@ -22,6 +22,6 @@ test("maintenance concerns its host, and a power-down everything", () => {
   assert.match(conflict(activities, { command: "create_vm" }), /powered down/);
 });
 
-test("a member of an earlier release rules nothing out", () => {
+test("a status without activities rules nothing out", () => {
   assert.equal(conflict(undefined, { command: "start", vm: "db" }), "");
 });

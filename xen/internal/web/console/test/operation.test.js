@@ -128,9 +128,3 @@ test("only changed settings are sent, and a secret stays unless it is replaced o
   }
   await assert.rejects(action.check(unchanged), /No field was changed/);
 });
-
-test("an answer without a record is no outcome while the pool is being upgraded", async (t) => {
-  member(t, { state: "POSSIBLE" }, { state: "DONE" });
-  live.pool = { status: { vms: [], members: [{ version: "1" }, { version: "2" }] } };
-  assert.equal((await (await dryRun({ clear: {} })).run()).phase, "unknown");
-});

@@ -18,7 +18,7 @@ function concerns(activity, { vm, host }) {
 
 /**
  * Says why the pool would refuse a command now, or returns "".
- * @param {API.Activity[] | undefined} activities a member of an earlier release sends none
+ * @param {API.Activity[] | undefined} activities
  * @param {Subject} subject
  */
 export function conflict(activities, subject) {
