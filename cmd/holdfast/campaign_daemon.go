@@ -39,7 +39,7 @@ func planCommands() []*cobra.Command {
 func commandInPlan(ctx context.Context, on certify.PlanShell, args []string) int {
 	root := &cobra.Command{Use: "holdfast", SilenceErrors: true, SilenceUsage: true}
 	root.AddCommand(operate.Commands(operate.Terminal{
-		In: strings.NewReader(on.Input), Out: on.Output, Err: on.Output, Now: time.Now, Dial: on.Dial, Restart: on.Restart, Installed: on.Installed,
+		In: strings.NewReader(on.Input), Out: on.Output, Err: on.Output, Now: time.Now, Dial: on.Dial, Restart: on.Restart,
 		Unchanged: on.Unchanged,
 	})...)
 	root.SetOut(on.Output)

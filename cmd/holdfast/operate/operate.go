@@ -40,8 +40,6 @@ type Terminal struct {
 	LoginFile string
 	// DialRemote connects to a member after such a log-in; nil: TCP.
 	DialRemote func(ctx context.Context, address string) (net.Conn, error)
-	// Installed returns the version of the daemon that this machine has installed. No command calls it.
-	Installed func(context.Context) (string, error)
 	// Unchanged is called when a command fails and says that it has changed nothing, which its exit code does not tell. refusal is nil
 	// if it has ended without one. Unchanged may be nil.
 	Unchanged func(refusal *v1.DoResponse)

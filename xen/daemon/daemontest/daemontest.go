@@ -83,8 +83,6 @@ type Member struct {
 	Quiet bool
 	// CheckpointMemory is that of daemon.Config, from the next Start on.
 	CheckpointMemory int64
-	// Protocol is the newest version that it speaks, from the next Start on; 0: the newest that there is.
-	Protocol uint8
 	// Version, Installed, Restart and Reset are those of daemon.Config, from the next Start on.
 	Version   string
 	Installed func(context.Context) (string, error)
@@ -370,7 +368,6 @@ func (m *Member) config() daemon.Config {
 	cfg.Cable = m.Cable
 	cfg.BePatient(m.Patience)
 	cfg.CheckpointMemory, cfg.Backups, cfg.BackupRoots = m.CheckpointMemory, m.Backups, m.BackupRoots
-	cfg.Engine.Protocol = m.Protocol
 	cfg.State, cfg.Log = m.folder, slog.New(slog.NewTextHandler(output(), &slog.HandlerOptions{Level: slog.LevelDebug})).With("at", m.identity.Name)
 	if m.loopback != nil {
 		cfg.Network, cfg.ListenDisk = m.loopback, m.loopback.listenSocket

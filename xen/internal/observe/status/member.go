@@ -35,7 +35,9 @@ func (w *view) describeMember(id model.NodeID) *v1.Member {
 		if o.ID != id {
 			continue
 		}
-		m.Protocol = uint32(o.Protocol)
+		if o.Heard || o.Protocol < model.OldestProtocol { // else it is only presumed
+			m.Protocol = uint32(o.Protocol)
+		}
 		for l := range model.Link(model.NumLinks) {
 			if o.Links&(1<<l) != 0 && w.node.Linked(id, l) {
 				m.Links = append(m.Links, &v1.Link{Name: l.String(), Up: o.Up&(1<<l) != 0 && (!o.Far || w.heard.Has(id))})

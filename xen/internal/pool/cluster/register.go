@@ -69,7 +69,7 @@ func (c *Cluster) nextOrder() model.Order {
 	}
 	key := model.DocumentKey{Node: n.Self(), Number: node.DocumentMember}
 	var stored node.MemberDocument
-	now := node.MemberDocument{Member: n.Contacts()[n.Self()], Release: c.release, Protocol: cmp.Or(n.Settings().Protocol, model.NewestProtocol())}
+	now := node.MemberDocument{Member: n.Contacts()[n.Self()], Release: c.release, Protocol: model.NewestProtocol()}
 	described := n.Read(key, &stored)
 	now.Release = cmp.Or(now.Release, stored.Release) // until the toolstack has answered; an unknown processor would suit every guest
 	if stored.Name == node.ReplacedName(now.Name, n.Self()) && c.checkName(now.Name) != nil {

@@ -25,11 +25,10 @@ type CommandLine func(ctx context.Context, on Shell, args []string) int
 
 // Shell is what a command has of its machine.
 type Shell struct {
-	Input     string // its standard input
-	Output    io.Writer
-	Dial      func(socket string) holdfastv1connect.PoolClient
-	Restart   func(context.Context) error
-	Installed func(context.Context) (string, error)
+	Input   string // its standard input
+	Output  io.Writer
+	Dial    func(socket string) holdfastv1connect.PoolClient
+	Restart func(context.Context) error
 	// Unchanged has to be called if the command fails and says that it has changed nothing. Its argument may be nil.
 	Unchanged func(refusal *v1.DoResponse)
 }
@@ -212,7 +211,7 @@ func (w *world) beginProgram(c *command, limit time.Duration, program CommandLin
 	if args[0] == "address" {
 		args = append(args, "--config", m.configFile(), "--state", m.storage.State())
 	}
-	shell := Shell{Output: c, Installed: w.installed, Restart: m.restartDaemon, Dial: func(socket string) holdfastv1connect.PoolClient {
+	shell := Shell{Output: c, Restart: m.restartDaemon, Dial: func(socket string) holdfastv1connect.PoolClient {
 		return api.DialWith(func(dialing context.Context) (net.Conn, error) {
 			conn, err := m.dial(dialing, socket)
 			if err == nil {

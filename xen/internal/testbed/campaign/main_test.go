@@ -31,7 +31,7 @@ func TestMain(m *testing.M) {
 func commands(on campaign.Shell) *cobra.Command {
 	root := &cobra.Command{Use: "holdfast", SilenceErrors: true, SilenceUsage: true}
 	root.AddCommand(operate.Commands(operate.Terminal{
-		In: strings.NewReader(on.Input), Out: on.Output, Err: on.Output, Now: time.Now, Dial: on.Dial, Restart: on.Restart, Installed: on.Installed,
+		In: strings.NewReader(on.Input), Out: on.Output, Err: on.Output, Now: time.Now, Dial: on.Dial, Restart: on.Restart,
 		Unchanged: on.Unchanged,
 	})...)
 	return root
