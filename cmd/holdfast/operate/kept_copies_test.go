@@ -107,7 +107,6 @@ func overrideForgetsThatBWasReplaced(s twoSites, before, after int) (d *daemonte
 
 // The write intent of a was cleared when d was attached, so it does not say what b lacks.
 func TestFormerHomeThatAnOverrideBringsBackIsFullyResynced(t *testing.T) {
-	t.Parallel()
 	daemontest.Virtual(t, func(t *testing.T) {
 		s := newTwoSites(t)
 		d := overrideForgetsThatBWasReplaced(s, diskBlocks, 0)
