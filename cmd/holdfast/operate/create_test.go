@@ -125,7 +125,8 @@ func TestChangeDiscWhileTheWitnessIsAway(t *testing.T) {
 		g, disc := createdGuest(t, "ha", "--iso", saveDisc(t, "install.iso")), saveDisc(t, "drivers.iso")
 		succeeds(t, g.A, "config", "db", "vcpus=2")
 		g.W.PowerOff()
-		restart(g.A)
+		g.A.Stop()
+		g.A.Start()
 		time.Sleep(10 * time.Second)
 
 		require.Contains(t, succeeds(t, g.A, "disc", "db", disc), "db has the disc "+disc)
