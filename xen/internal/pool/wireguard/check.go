@@ -27,6 +27,14 @@ func (p *peer) isProbed() bool { return p.linked && p.partner && p.release != pl
 
 func (p *peer) hasFailed() bool { return p.isProbed() && p.failures >= maxFailures }
 
+func (p *peer) fault() health.Fault {
+	f := health.Fault{Name: "to " + p.name, Cause: p.failure.Error()}
+	if errors.Is(p.failure, errNoAnswer) { // a daemon that only votes gives none
+		f.Advice = "The traffic of VMs cannot be redirected through " + p.name + ". Check its daemon, and that the link carries large packets."
+	}
+	return f
+}
+
 // startChecks starts those that are due, and returns the faults so far.
 func (k *Keeper) startChecks() (faults []health.Fault) {
 	k.mu.Lock()
@@ -34,7 +42,7 @@ func (k *Keeper) startChecks() (faults []health.Fault) {
 	for _, id := range slices.Sorted(maps.Keys(k.peers)) {
 		p := k.peers[id]
 		if p.hasFailed() {
-			faults = append(faults, health.Fault{Name: "to " + p.name, Cause: p.failure})
+			faults = append(faults, p.fault())
 		}
 		exchange := p.exchangeDue || p.key.IsZero() && p.release != plain
 		wanted := p.isProbed() || p.linked && exchange
@@ -62,11 +70,10 @@ func (k *Keeper) check(id model.NodeID, p *peer, f facts, exchange bool) {
 
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	switch {
-	case err == nil:
+	if err == nil {
 		p.failures = 0
-	case !errors.Is(err, errNoAnswer):
-		p.failures, p.failure = p.failures+1, err.Error()
+	} else {
+		p.failures, p.failure = p.failures+1, err
 	}
 	p.checking, p.exchangeDue = false, p.exchangeDue || err != nil
 	p.checkAt = began.Add(retryInterval)

@@ -20,7 +20,7 @@ type offer struct {
 
 var (
 	errNoDevice = errors.New("it runs no guests")
-	// errNoAnswer says nothing of the tunnel. A daemon that only votes gives none.
+	// errNoAnswer stands for errors that have port numbers, which the cause of a fault must not have.
 	errNoAnswer = errors.New("the other host does not answer a request for its key")
 )
 
@@ -35,7 +35,7 @@ func (k *Keeper) exchange(ctx context.Context, id model.NodeID, l model.Link) er
 	case errors.As(err, &refusal):
 		return cmp.Or(k.note(id, encrypting, hypervisor.TunnelKey{}), unopened, fmt.Errorf("the other host has no key: %w", err))
 	case err != nil:
-		return errNoAnswer
+		return cmp.Or(unopened, errNoAnswer)
 	}
 	return cmp.Or(k.note(id, encrypting, theirs.Key), unopened)
 }

@@ -57,7 +57,7 @@ type peer struct {
 	checkAt     time.Time // when the next check is due
 	exchangeDue bool      // the next check begins with an exchange
 	failures    int       // of checks in a row, while a link worked
-	failure     string    // the last of them, as a clause
+	failure     error     // the last of them
 }
 
 // release is what an exchange has shown of a peer's daemon.
