@@ -31,7 +31,7 @@ func (m *move) pause() { m.hinderedAt = 0 }
 // rest notes that no move is wanted.
 func (m *move) rest() { m.hinderedAt, m.trimBy = 0, 0 }
 
-// waits reports whether a hindrance is too new for an evacuation to shut the guest down for it. A member that has just restarted looks like an old one.
+// waits reports whether a hindrance is too new for an evacuation to shut the guest down for it.
 func (m *move) waits() bool {
 	if m.hinderedAt == 0 {
 		m.hinderedAt = m.now()

@@ -172,7 +172,7 @@ func (c *Cluster) outdatedToDo() (items []todo.Item) {
 		if o.Protocol < model.OldestProtocol {
 			name := c.node.MemberName(o.ID)
 			text := fmt.Sprintf("%s runs a release that is too old for %s, so the two do not work together. An upgrade must not skip a release. "+
-				"Upgrade %[1]s", name, c.node.SelfName())
+				"Put the previous release on %[2]s instead, and upgrade all members to that first", name, c.node.SelfName())
 			items = append(items, todo.MemberOutdated.Item("", name, text))
 		}
 	}

@@ -44,8 +44,6 @@ type operation struct {
 	owed      writes
 	deletes   []*snapshot // those that it certainly means
 
-	memberWasOff bool // the member that it names had no power when it was asked, which is a little before the beginning
-
 	overlapped bool // another operation ran at the same time, or somebody cancelled it
 }
 
@@ -122,9 +120,6 @@ func (w *world) beginOperation(op *operation) {
 	}
 	op.faults, op.overrides, op.healthy = w.result.Faults, w.settledOverrides, w.healthy()
 	op.began, op.configs = time.Now(), w.configs
-	if m := w.named(op.Member); m != nil {
-		op.memberWasOff = m.off || time.Since(m.powerBackAt) < time.Second
-	}
 	if v := w.vms[op.Vm]; v != nil {
 		op.data, op.owed = v.current, w.owed(v.current)
 		if op.Command == "take_snapshot" || op.Command == "store_backup" {
