@@ -173,7 +173,8 @@ func (l *LAN) otherEnd(t hypervisor.Tunnel, end func(*Machine) hypervisor.Tunnel
 	for _, m := range l.machines {
 		e := end(m)
 		isReverse := e.VM == t.VM && e.Here == t.There && e.There == t.Here
-		if m.alive() && isReverse && m.wireGuard.Reaches(e.Peer) && l.reachable(t.Here, t.There) {
+		isPlain := !t.Peer.IsValid() && !e.Peer.IsValid()
+		if m.alive() && isReverse && (isPlain || m.wireGuard.Reaches(e.Peer)) && l.reachable(t.Here, t.There) {
 			return m
 		}
 	}
