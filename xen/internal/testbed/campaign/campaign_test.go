@@ -77,7 +77,7 @@ func TestSampleOfHoles(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it is for the run without the race detector")
 	}
-	for _, seed := range []uint64{203, 210} {
+	for _, seed := range []uint64{203, 217} {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			result := passes(t, campaign.Draw(seed), fmt.Sprintf("holdfast campaign show %d --backend daemon", seed))
 			require.NotZero(t, result.Marks["power-cut-with-blank-map"])
