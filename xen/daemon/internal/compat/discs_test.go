@@ -18,6 +18,6 @@ func TestISOInAMixedPool(t *testing.T) {
 	p.found()
 	path := filepath.Join(t.TempDir(), "os.iso")
 	require.NoError(t, os.WriteFile(path, memory.DiscImage("os"), 0o600))
-	p.w.awaitOutput("iso upload "+path, "os.iso is on a and b.")
+	p.w.awaitOutput("iso upload "+path, "os.iso is on a, b.")
 	p.b.succeeds("create db --iso os.iso --disk 2M --memory 64M --second a --when-ready")
 }
