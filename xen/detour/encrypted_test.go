@@ -3,6 +3,7 @@ package detour
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -169,13 +170,9 @@ func (r *redirection) capture(name string) func() []byte {
 
 // forge has the stranger send the guest a datagram in VXLAN, in each way that might reach a's tunnel. It returns those that arrive before
 // the client's own, which is sent last.
-func (r *redirection) forge() (arrived []string) {
-	var inbox net.PacketConn
-	r.must(r.guest, func() (err error) {
-		inbox, err = net.ListenPacket("udp", guestAddress+":9")
-		return err
-	})
-	defer inbox.Close()
+func (r *redirection) forge() []string { return r.arrivals(r.sendForgeries) }
+
+func (r *redirection) sendForgeries() {
 	spaces.Sh(r.T, `
 ip -n hf-a address replace fe80::aa/64 dev alink nodad
 ip -n hf-stranger address replace fe80::2/64 dev switch nodad  # that of b inside WireGuard
@@ -192,6 +189,17 @@ ip -n hf-stranger neighbour add %s lladdr 02:00:00:00:08:01 dev forged`, redirec
 		spaces.Sh(r.T, "ip -n hf-stranger link del forged")
 	}
 	r.send(r.client, "end")
+}
+
+// arrivals calls send, and returns the datagrams that reach the guest before one that says "end".
+func (r *redirection) arrivals(send func()) (arrived []string) {
+	var inbox net.PacketConn
+	r.must(r.guest, func() (err error) {
+		inbox, err = net.ListenPacket("udp", guestAddress+":9")
+		return err
+	})
+	defer inbox.Close()
+	send()
 	require.NoError(r, inbox.SetDeadline(time.Now().Add(time.Minute)))
 	for text := make([]byte, 100); ; {
 		n, _, err := inbox.ReadFrom(text)
@@ -252,6 +260,52 @@ func TestUpgradedTunnelIsPrivate(t *testing.T) {
 	assert.Greater(t, len(frames), 10_000)
 	assert.False(t, bytes.Contains(frames, []byte(secret)), "the link shows the guest's data")
 	assert.Empty(t, r.forge())
+}
+
+// The stranger joins the pool, and makes its own end of the tunnel.
+func TestTunnelAcceptsOnlyThePartner(t *testing.T) {
+	needWireGuard(t)
+	r := newRedirection(t, 1500)
+	r.encrypt()
+	r.open()
+	device := new(tunnel.Host)
+	third := hypervisor.TunnelPeer{Address: netip.MustParseAddr("fe80::3"), Endpoint: netip.MustParseAddr("10.9.1.3")}
+	r.must(r.stranger, func() (err error) {
+		third.Key, err = device.Open(third.Address)
+		return errors.Join(err, device.SetPeers([]hypervisor.TunnelPeer{r.a.peer}))
+	})
+	defer device.Close()
+	r.must(r.a.in, func() error { return r.a.device.SetPeers([]hypervisor.TunnelPeer{r.b.peer, third}) })
+	r.must(r.stranger, func() error {
+		_, _, err := tunnel.Tunnel{Number: redirectedNumber, Self: third.Address, Peer: r.a.peer.Address}.Open("third", nil)
+		return err
+	})
+	spaces.Sh(t, `ip -n hf-stranger address add 10.9.8.3/24 dev third
+ip -n hf-stranger neighbour add `+guestAddress+` lladdr 02:00:00:00:08:01 dev third
+ip -n hf-client neighbour replace `+guestAddress+` lladdr 02:00:00:00:08:01 dev eth0`)
+
+	// WireGuard keeps the order of a peer's packets, so a has dealt with the datagram once it has answered the probe.
+	sendFrom := func(sender func(func()), via tunnelHost, text string) {
+		r.send(sender, text)
+		r.must(via.in, func() error {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			return via.device.Probe(ctx, r.a.peer.Address)
+		})
+	}
+	thirdHost := tunnelHost{in: r.stranger, device: device}
+	assert.Empty(t, r.arrivals(func() {
+		sendFrom(r.stranger, thirdHost, "from the third host")
+		r.send(r.client, "end")
+	}))
+
+	r.must(r.a.in, func() error {
+		return Lead("vif7.0", tunnel.Tunnel{Number: redirectedNumber, Self: r.a.peer.Address, Peer: third.Address})
+	})
+	assert.Empty(t, r.arrivals(func() {
+		sendFrom(r.client, r.b, "from the former partner")
+		r.send(r.stranger, "end")
+	}))
 }
 
 func TestPlainTunnelDoesNotStayOnAHostWithoutWireGuard(t *testing.T) {

@@ -6,7 +6,8 @@
 // a frame arrives whole without path MTU discovery.
 //
 // VXLAN runs between the link-local IPv6 addresses of the WireGuard devices. Linux then accepts a packet for the tunnel only from that
-// device (vxlan_vs_find_vni in drivers/net/vxlan/vxlan_core.c), although its socket listens on all of them.
+// device (vxlan_vs_find_vni in drivers/net/vxlan/vxlan_core.c), although its socket listens on all of them. A filter on
+// that device admits only the host at the tunnel's other end.
 package tunnel
 
 import (
@@ -43,9 +44,9 @@ const (
 // It is left to the caller to add it to a bridge of Open vSwitch.
 // An end that leads elsewhere is replaced.
 func (t Tunnel) Open(name string, bridge netlink.Link) (end netlink.Link, made bool, err error) {
-	want, err := t.device()
+	want, err := t.prepare()
 	if err != nil {
-		if old, e := netlink.LinkByName(name); e == nil { // it is a plain one, which must not stay
+		if old, e := netlink.LinkByName(name); e == nil && isPlain(old) { // it would accept anybody's packets
 			err = errors.Join(err, netlink.LinkDel(old))
 		}
 		return nil, false, err
@@ -79,8 +80,8 @@ func (t Tunnel) Open(name string, bridge netlink.Link) (end netlink.Link, made b
 	return end, true, nil
 }
 
-// device describes this host's end, but for its place among the host's devices.
-func (t Tunnel) device() (*netlink.Vxlan, error) {
+// prepare admits the other host's packets, and describes this host's end, but for its place among the host's devices.
+func (t Tunnel) prepare() (*netlink.Vxlan, error) {
 	v := &netlink.Vxlan{LinkAttrs: netlink.NewLinkAttrs(), VxlanId: int(t.Number)}
 	if !t.Peer.IsValid() {
 		v.SrcAddr, v.Group, v.Port, v.Learning = t.Here, t.There, plainPort, true
@@ -90,9 +91,17 @@ func (t Tunnel) device() (*netlink.Vxlan, error) {
 	if err != nil {
 		return nil, fmt.Errorf("find %s: %w", Device, err)
 	}
+	if err := setPartner(below.Attrs().Index, t.Number, t.Peer); err != nil {
+		return nil, fmt.Errorf("admit the other host's packets on %s: %w", Device, err)
+	}
 	v.VtepDevIndex, v.SrcAddr, v.Group, v.Port = below.Attrs().Index, t.Self.AsSlice(), t.Peer.AsSlice(), innerPort
 	v.UDP6ZeroCSumTx, v.UDP6ZeroCSumRx = true, true // WireGuard detects damage
 	return v, nil
+}
+
+func isPlain(device netlink.Link) bool {
+	v, is := device.(*netlink.Vxlan)
+	return is && v.VtepDevIndex == 0
 }
 
 // hasEndsOf reports whether a device leads from and to the same places as another one.
