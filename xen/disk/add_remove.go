@@ -158,6 +158,9 @@ func (m maskedSums) ReadAt(b []byte, at int64) (int, error) {
 	return n, err
 }
 
+// Zero is device.Zero.
+func (m maskedSums) Zero(at, size int64) error { return device.Zero(m.Device, at, size) }
+
 // NextData is device.NextData.
 func (m maskedSums) NextData(at int64) int64 { return device.NextData(m.Device, at) }
 

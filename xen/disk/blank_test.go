@@ -2,6 +2,7 @@ package disk
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"hash/crc64"
 	"os"
@@ -54,6 +55,11 @@ func (f countedFile) WriteAt(b []byte, at int64) (int, error) {
 func (f countedFile) NextData(at int64) int64 {
 	f.calls.Add(1)
 	return device.NextData(f.Device, at)
+}
+
+func (f countedFile) Zero(at, size int64) error {
+	f.calls.Add(1)
+	return device.Zero(f.Device, at, size)
 }
 
 func (f countedFile) Sync() error {
@@ -257,25 +263,100 @@ func TestOnlyZerosRepairAHole(t *testing.T) {
 	require.False(t, BadBlock{Sum: blankSum}.Matches(data))
 }
 
-func TestSmallRingSparesChecksums(t *testing.T) {
-	c := newThinCopy(t)
-	require.NoError(t, c.Close())
-	others := filepath.Join(filepath.Dir(c.place.Recent), "others.checksums")
-	require.NoError(t, errors.Join(os.WriteFile(others, nil, 0o600), os.Truncate(others, recentBudget)))
-	c.reopen()
-	require.Equal(t, smallRecent, len(c.sums.recent.ring))
-
-	c.writeBlock(3)
-	for range smallRecent {
-		require.NoError(t, c.Write(3*thinExtent/Sector, bytes.Repeat([]byte{8}, sums.Block), false))
+// storeAsReleased leaves the closed copy with a checksum and a digest for each block of zeros, and without a map.
+func (c *thinCopy) storeAsReleased() {
+	for name, sum := range map[string]sums.Sum{sumsFile: blankSum, digestsFile: digestOf(blankSum, make([]byte, sums.Block))} {
+		table := bytes.Repeat(binary.LittleEndian.AppendUint32(nil, uint32(sum)), thinSize/sums.Block)
+		require.NoError(c.t, os.WriteFile(filepath.Join(c.place.Folder, name), table, 0o600))
 	}
-	c.writeBlock(9)
-	require.NoError(t, errors.Join(c.Abandon(), os.Remove(others)))
-	c.plant(3)
-	c.plant(9)
-	c.reopen()
-	require.ErrorIs(t, c.readExtent(3), ErrWrong)
-	require.ErrorIs(t, c.readExtent(9), ErrWrong)
+	require.NoError(c.t, os.Remove(filepath.Join(c.place.Folder, blankFile)))
+}
+
+func TestScrubCompactsTheChecksumsOfAnEarlierRelease(t *testing.T) {
+	for name, scrub := range map[string]func(*Copy, uint32) error{
+		"alone":    func(c *Copy, x uint32) error { return c.ScrubExtent(x, true) },
+		"compared": func(c *Copy, x uint32) error { _, err := c.VerifyExtent(x); return err },
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newThinCopy(t)
+			require.NoError(t, c.Close())
+			c.storeAsReleased()
+			c.reopen()
+			c.writeBlock(301)
+			bytesOfARound := func() int64 {
+				require.NoError(t, c.Close())
+				before := c.bytes.Load()
+				c.reopen()
+				for x := range uint32(thinExtents) {
+					require.NoError(t, scrub(c.Copy, x))
+				}
+				require.EqualValues(t, 301*thinExtent, c.SparseBytes(0, thinSize))
+				return c.bytes.Load() - before - thinExtent // that of the data
+			}
+			require.Greater(t, bytesOfARound(), int64(2<<20))
+			require.Less(t, bytesOfARound(), int64(64<<10))
+
+			require.NoError(t, c.Abandon())
+			c.place.Boot = "next"
+			c.plant(3)
+			c.plant(302)
+			c.reopen()
+			require.ErrorIs(t, c.readExtent(3), ErrWrong)
+			require.ErrorIs(t, c.readExtent(302), ErrWrong)
+			require.NoError(t, c.readExtent(301))
+		})
+	}
+}
+
+// takeRingBudget makes it seem that the rings of other copies have some bytes.
+func (c *thinCopy) takeRingBudget(bytes int64) {
+	others := filepath.Join(filepath.Dir(c.place.Recent), "others.checksums")
+	require.NoError(c.t, errors.Join(os.WriteFile(others, nil, 0o600), os.Truncate(others, bytes)))
+}
+
+func (c *thinCopy) fillSmallRing() {
+	for range smallRecent {
+		require.NoError(c.t, c.Write(3*thinExtent/Sector, bytes.Repeat([]byte{8}, sums.Block), false))
+	}
+}
+
+func TestRingFollowsTheLoadAndSparesChecksums(t *testing.T) {
+	for name, test := range map[string]struct {
+		taken   float64 // of the budget
+		quiet   bool
+		entries int
+	}{
+		"busy":                {0.6, false, mostRecent},
+		"busy without budget": {1, false, smallRecent},
+		"quiet":               {0, true, mostRecent},
+		"quiet, and scarce":   {0.6, true, smallRecent},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newThinCopy(t)
+			require.NoError(t, c.Close())
+			c.reopen()
+			require.Equal(t, smallRecent, len(c.sums.recent.ring))
+			c.takeRingBudget(int64(test.taken * float64(c.sums.Budget())))
+			c.writeBlock(1)
+			c.writeBlock(3)
+			c.fillSmallRing()
+			c.sums.recent.shrinkIfQuiet()
+			if test.quiet {
+				c.sums.recent.shrinkIfQuiet()
+			}
+			require.Equal(t, test.entries, len(c.sums.recent.ring))
+
+			c.writeBlock(9)
+			require.NoError(t, c.Abandon())
+			for _, x := range []int64{1, 3, 9} {
+				c.plant(x)
+			}
+			c.reopen()
+			for _, x := range []uint64{1, 3, 9} {
+				require.ErrorIs(t, c.readExtent(x), ErrWrong)
+			}
+		})
+	}
 }
 
 func TestWarmRequestTakesOneCall(t *testing.T) {
@@ -295,7 +376,7 @@ func TestWarmRequestTakesOneCall(t *testing.T) {
 	readHole := func(sector uint64) error { return read(thinSize/2/Sector + sector) }
 
 	callsFor(write)
-	require.EqualValues(t, blocks, callsFor(write))
+	require.EqualValues(t, blocks, callsFor(write), "the tables wait until a large ring is half full")
 	require.EqualValues(t, blocks, callsFor(read))
 	require.EqualValues(t, blocks, callsFor(readHole))
 }

@@ -29,43 +29,12 @@ import (
 
 const (
 	// recentFormat changes with the layout of the file, so that other releases ignore it.
-	recentFormat = "holdfast recent checksums 2"
-	// laterRecentFormat is the same layout for a ring that an earlier release must not replay: a small one, or that of a copy with a
-	// sums.BlankMap, whose bits it would not clear. Its key also covers the number of entries.
-	laterRecentFormat = "holdfast recent checksums 3"
-	// The ring has an entry for each sector of a small disk, within these bounds.
-	leastRecent, mostRecent = 1 << 10, 1 << 17
-	// Once the rings of a host have recentBudget bytes, further ones get smallRecent entries, or 200 VMs would fill /run. A copy with a
-	// small ring writes its tables more often.
-	recentBudget, smallRecent = 48 << 20, 1 << 13
+	recentFormat = "holdfast recent checksums 3"
+	// releasedRecentFormat is the same layout as efa71654 writes it: always large, and without a sums.BlankMap in mind.
+	releasedRecentFormat = "holdfast recent checksums 2"
 
 	recentEntryBytes = int(unsafe.Sizeof(recentEntry{}))
 )
-
-// sizingRecent keeps copies that open at the same time from all taking the same room.
-var sizingRecent sync.Mutex
-
-func usualRecentEntries(head *marks.Head) int {
-	return int(min(max(head.Size/Sector, leastRecent), mostRecent))
-}
-
-// newRecentEntries returns the size for a new ring. The other rings of the host are the files beside it with the same extension.
-func (p Place) newRecentEntries(head *marks.Head) int {
-	files, _ := os.ReadDir(filepath.Dir(p.Recent)) // without the folder there will be no ring
-	var used int64
-	for _, file := range files {
-		if filepath.Ext(file.Name()) != filepath.Ext(p.Recent) {
-			continue
-		}
-		if info, err := file.Info(); err == nil {
-			used += info.Size()
-		}
-	}
-	if used >= recentBudget {
-		return min(usualRecentEntries(head), smallRecent)
-	}
-	return usualRecentEntries(head)
-}
 
 // recentLayout returns how many words the bitmap in the file has, and where that and the ring begin.
 func recentLayout(head *marks.Head) (words, blindAt, ringAt int) {
@@ -85,16 +54,9 @@ type recentEntry struct {
 	sum, digest sums.Sum
 }
 
-// recentSums is the ring of an open copy. The zero value records nothing.
-type recentSums struct {
-	path       string
-	writeTable func() error // hands all changes to the kernel
-	makingRoom iolock.Mutex // before mu
-
-	mu      sync.Mutex // never held across I/O
-	memory  []byte     // the mapped file, or nil
-	writing []span     // the blocks whose data is being changed
-	written uint64     // so many entries are in the table's files
+// ringFile is a mapped file with a ring.
+type ringFile struct {
+	memory []byte // nil: none is mapped
 
 	// These are the parts of memory.
 	header *recentHeader
@@ -102,38 +64,64 @@ type recentSums struct {
 	ring   []recentEntry
 }
 
+// recentSums is the ring of an open copy. The zero value records nothing.
+type recentSums struct {
+	path       string
+	writeTable func() error // hands all changes to the kernel
+	head       *marks.Head
+	key        func(entries int) uint64
+	large      int          // entries
+	budget     int64        // bytes, for all rings of the host
+	makingRoom iolock.Mutex // before mu
+
+	mu sync.Mutex // never held across I/O on a device
+	ringFile
+	writing    []span // the blocks whose data is being changed
+	written    uint64 // so many entries are in the table's files
+	sinceCheck int    // how many entries were added since shrinkIfQuiet
+}
+
 // recentKey ties the file to one opening of a copy in one boot. After any other opening, the copy may have writes that the ring lacks.
-func (p Place) recentKey(head *marks.Head, opening uint64, entries int, hasMap bool) uint64 {
-	format := recentFormat
-	if hasMap || entries != usualRecentEntries(head) {
-		format = fmt.Sprint(laterRecentFormat, " ", entries)
+func (p Place) recentKey(format string, entries int, head *marks.Head, opening uint64) uint64 {
+	if format != releasedRecentFormat || entries != largeRecentEntries(head) {
+		format = fmt.Sprint(format, " ", entries)
 	}
 	return xxhash.Sum64String(fmt.Sprintln(format, p.Boot, head.Size, opening)) | 1
 }
 
-// mapFile maps the file. It allocates all of it first, because a store to a full file system would end the process.
-func (r *recentSums) mapFile(path string, flags int, head *marks.Head, entries int) error {
+// mapRing maps a file. It allocates all of it first, because a store to a full file system would end the process.
+func mapRing(path string, flags int, head *marks.Head, entries int) (r ringFile, err error) {
 	words, blindAt, ringAt := recentLayout(head)
 	size := ringAt + entries*recentEntryBytes
 	file, err := os.OpenFile(path, os.O_RDWR|unix.O_NOFOLLOW|flags, 0o600)
 	if err != nil {
-		return err
+		return r, err
 	}
 	defer file.Close() // the mapping stays
 	if err := unix.Fallocate(int(file.Fd()), 0, 0, int64(size)); err != nil {
-		return err
+		return r, err
 	}
 	if r.memory, err = unix.Mmap(int(file.Fd()), 0, size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED); err != nil {
-		return err
+		return r, err
 	}
 	r.header = (*recentHeader)(unsafe.Pointer(&r.memory[0]))
 	r.blind = unsafe.Slice((*uint64)(unsafe.Pointer(&r.memory[blindAt])), words)
 	r.ring = unsafe.Slice((*recentEntry)(unsafe.Pointer(&r.memory[ringAt])), entries)
-	return nil
+	return r, nil
 }
 
-// removeRecent deletes the file, if there is one. One that stays only takes memory, because its key fits no later opening.
-func removeRecent(path string) { _ = os.Remove(path) }
+// unmap leaves the file as it is.
+func (r *ringFile) unmap() {
+	_ = unix.Munmap(r.memory) // it fails only for memory that is not mapped
+	r.memory = nil
+}
+
+// removeRecent deletes the ring, if there is one. One that stays only takes memory, because its key fits no later opening.
+func removeRecent(path string) {
+	if path != "" {
+		_, _ = os.Remove(path), os.Remove(nextRecent(path))
+	}
+}
 
 // RemoveRecent deletes the ring of a copy whose files are removed without Erase or Release.
 func (p Place) RemoveRecent() { removeRecent(p.Recent) }
@@ -142,13 +130,13 @@ func (p Place) RemoveRecent() { removeRecent(p.Recent) }
 func (c *Copy) beginRecent(p Place, opening uint64) {
 	r := &c.sums.recent
 	r.path, r.writeTable = p.Recent, c.sums.writeOut
+	r.large, r.budget = largeRecentEntries(&c.head), c.sums.Budget() // a ring is worth as much as the pages whose writes it defers
+	r.head, r.key = &c.head, func(entries int) uint64 { return p.recentKey(recentFormat, entries, &c.head, opening) }
 	removeRecent(r.path)
-	sizingRecent.Lock()
-	defer sizingRecent.Unlock()
-	entries := p.newRecentEntries(&c.head)
-	if r.mapFile(r.path, os.O_CREATE|os.O_EXCL, &c.head, entries) == nil {
-		copy(r.blind, c.blind)
-		r.header.key.Store(p.recentKey(&c.head, opening, entries, c.sums.blank != nil))
+	if file, err := mapRing(r.path, os.O_CREATE|os.O_EXCL, &c.head, min(r.large, smallRecent)); err == nil {
+		copy(file.blind, c.blind)
+		file.header.key.Store(r.key(len(file.ring)))
+		r.ringFile = file
 	}
 }
 
@@ -178,17 +166,20 @@ func (p Place) ReplayChecksums() {
 	}
 	defer log.Detach()
 	head, state := log.Head(), log.State()
-	var r recentSums
 	_, _, ringAt := recentLayout(&head)
 	entries := (int(info.Size()) - ringAt) / recentEntryBytes
-	if entries < leastRecent || r.mapFile(p.Recent, 0, &head, entries) != nil {
+	if entries < leastRecent {
 		return
 	}
-	defer r.close()
+	r, err := mapRing(p.Recent, 0, &head, entries)
+	if err != nil {
+		return
+	}
+	defer r.unmap()
 	voided := unreliableExtents(&state)
 	lostRecords := p.promised(head.Made).Count > state.Promises // another one could hide that from the next opening
 	key := r.header.key.Load()
-	fits := key == p.recentKey(&head, state.Opening, entries, false) || key == p.recentKey(&head, state.Opening, entries, true)
+	fits := key == p.recentKey(recentFormat, entries, &head, state.Opening) || key == p.recentKey(releasedRecentFormat, entries, &head, state.Opening)
 	if !fits || voided.Len() == 0 || lostRecords {
 		return
 	}
@@ -198,7 +189,7 @@ func (p Place) ReplayChecksums() {
 }
 
 // storeEntries makes the data of a closed copy durable, and then the checksums in its ring. The scrub is to fill the gaps in voided.
-func (r *recentSums) storeEntries(p Place, head *marks.Head, opening uint64, voided model.Bitmap) (err error) {
+func (r *ringFile) storeEntries(p Place, head *marks.Head, opening uint64, voided model.Bitmap) (err error) {
 	disks, err := p.openDisks()
 	if err != nil {
 		return err
@@ -250,6 +241,7 @@ func (r *recentSums) put(e recentEntry) {
 	}
 	r.ring[next%size] = e
 	r.header.added.Store(next + 1)
+	r.sinceCheck++
 }
 
 // hasRoom reports whether so many entries can be added without a system call. Half of the ring is left for the writes in progress.
@@ -259,16 +251,20 @@ func (r *recentSums) hasRoom(entries int) bool {
 	return room
 }
 
-// makeRoom writes the table to its files if the ring is half full. It does not sync them.
+// makeRoom grows or empties a ring that is half full.
 func (r *recentSums) makeRoom() {
 	if r.hasRoom(1) {
 		return
 	}
 	r.makingRoom.Lock()
 	defer r.makingRoom.Unlock()
-	if r.hasRoom(1) {
-		return
+	if !r.hasRoom(1) && !r.grow() {
+		r.empty()
 	}
+}
+
+// empty writes the table to its files, without a sync, so that the entries are no longer needed. The caller holds makingRoom.
+func (r *recentSums) empty() {
 	var covered uint64
 	r.update(func() {
 		covered = r.header.added.Load()
@@ -315,9 +311,4 @@ func (r *recentSums) void() {
 }
 
 // close leaves the file as it is.
-func (r *recentSums) close() {
-	r.update(func() {
-		_ = unix.Munmap(r.memory) // it fails only for memory that is not mapped
-		r.memory = nil
-	})
-}
+func (r *recentSums) close() { r.update(r.unmap) }

@@ -24,6 +24,7 @@ type securedExtents struct {
 
 // SecureChecksums secures the extents that nobody has written to since the last call. It must not be called concurrently.
 func (c *Copy) SecureChecksums() error {
+	c.sums.recent.shrinkIfQuiet()
 	s, idle := &c.secured, c.marks.State().Marked
 	s.logging.Lock()
 	s.waits = 0

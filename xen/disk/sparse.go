@@ -11,7 +11,7 @@ import (
 
 var blankSum = sums.Blank
 
-// mostSparseBytes bounds SparseBytes, which may have to read a thousandth of that: an earlier release stored the checksums of holes.
+// mostSparseBytes bounds SparseBytes, which has to read a thousandth of that until compactSums has been there.
 const mostSparseBytes = 1 << 30
 
 // Sparse reports whether n bytes from a position on are known to be zeros without reading them.

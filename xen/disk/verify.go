@@ -98,6 +98,7 @@ func (c *Copy) VerifyHole(x uint32) (v Verification, isHole bool) {
 	}
 	if summed {
 		c.scrub.noteVerified(x)
+		_ = c.compactSums(x) // the table reports a failed sync again, and the next round tries the rest
 	}
 	return Verification{Sum: c.sumOfZeros(x), Sure: summed, Unconfirmed: !summed}, true
 }
@@ -133,7 +134,7 @@ func (c *Copy) ConfirmExtent(x uint32, sum uint64) error {
 func (c *Copy) ScrubExtent(x uint32, store bool) error {
 	if c.Unallocated(x) {
 		c.scrub.noteVerified(x)
-		return nil
+		return c.compactSums(x)
 	}
 	r, err := c.readUncached(x)
 	bad, ok := recordedDamage(err)

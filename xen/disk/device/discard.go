@@ -16,15 +16,29 @@ func Discard(d Device, at, size int64) error {
 	return zeroData(d, at, size)
 }
 
+// Zero is Discard for a range whose space must stay reserved in any case.
+func Zero(d Device, at, size int64) error {
+	if zeroer, can := d.(interface{ Zero(at, size int64) error }); can {
+		return zeroer.Zero(at, size)
+	}
+	return zeroData(d, at, size)
+}
+
 // Discard implements the function of the same name.
 func (f *file) Discard(at, size int64) error {
+	if f.mayFree != nil && !f.mayFree() {
+		return f.Zero(at, size)
+	}
+	return f.deallocate(unix.FALLOC_FL_PUNCH_HOLE, at, size)
+}
+
+// Zero implements the function of the same name.
+func (f *file) Zero(at, size int64) error { return f.deallocate(unix.FALLOC_FL_ZERO_RANGE, at, size) }
+
+func (f *file) deallocate(mode uint32, at, size int64) error {
 	raw, err := f.SyscallConn()
 	if err != nil {
 		return err
-	}
-	mode := uint32(unix.FALLOC_FL_PUNCH_HOLE)
-	if f.mayFree != nil && !f.mayFree() {
-		mode = unix.FALLOC_FL_ZERO_RANGE
 	}
 	if err := f.pacer.BeginWrite(); err != nil {
 		return err

@@ -150,6 +150,9 @@ func (m *BlankMap) Load() error {
 
 func sectorOf(page int64) int64 { return 1 + page/mapPages }
 
+// Covers reports whether the map has room for all bits of a disk.
+func (m *BlankMap) Covers(size int64) bool { return m.covers(pagesIn(Bytes(size)) - 1) }
+
 // covers reports whether the map has room for the bits of a page. It may be from before the disk has grown.
 func (m *BlankMap) covers(page int64) bool {
 	return m != nil && (sectorOf(page)+1)*sector <= m.d.Size()
@@ -248,8 +251,17 @@ func (m *BlankMap) supersede(page int64, groups groupSet) {
 	}
 }
 
-// syncAfter calls syncTable, and then makes the map durable without the bits that were superseded before. Those of a page that is
-// no hole are never set again, so nothing can have changed them meanwhile.
+// restore takes back supersede, for a page that is becoming a hole.
+func (m *BlankMap) restore(page int64) {
+	if m != nil {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		delete(m.superseded, page)
+	}
+}
+
+// syncAfter calls syncTable, and then makes the map durable without the bits that were superseded before. Only Compact sets those
+// of a page that is no hole, and never during a Sync, so nothing can have changed them meanwhile.
 func (m *BlankMap) syncAfter(syncTable func() error) error {
 	if m == nil {
 		return syncTable()

@@ -138,6 +138,18 @@ func TestHolesAndMapAreInvisible(t *testing.T) {
 				want[i], may[i] = sum, append(may[i], sum)
 			}
 		}
+		cutPower := func(t *rapid.T) {
+			works = -1
+			files.table.cutPower(t)
+			files.blank.cutPower(t)
+			s, want = files.open(t), read(files.open(t))
+			for i, sum := range want {
+				if !slices.Contains(may[i], sum) {
+					t.Fatalf("block %d has %d, and not one of %v", i, sum, may[i])
+				}
+			}
+			settle()
+		}
 		t.Repeat(map[string]func(*rapid.T){
 			"write": write, "write too": write,
 			"read": func(t *rapid.T) {
@@ -158,6 +170,24 @@ func TestHolesAndMapAreInvisible(t *testing.T) {
 					}
 				}
 			},
+			"compact": func(t *rapid.T) {
+				first := rapid.IntRange(0, 1).Draw(t, "page") * pageSums
+				for i := first; i < first+pageSums; i += groupSums {
+					if group := want[i:][:groupSums]; !isBlank(group) {
+						clear(group)
+					}
+				}
+				for i := first; i < first+pageSums; i++ {
+					may[i] = append(may[i], want[i])
+				}
+				works = rapid.IntRange(-1, 6).Draw(t, "works")
+				if s.Compact(int64(first), pageSums) != nil {
+					cutPower(t)
+					return
+				}
+				works = -1
+				require.False(t, s.Stores(int64(first)))
+			},
 			"kill": func(t *rapid.T) {
 				require.NoError(t, s.WriteOut())
 				s = files.open(t)
@@ -168,16 +198,7 @@ func TestHolesAndMapAreInvisible(t *testing.T) {
 				if s.Sync() == nil {
 					settle()
 				}
-				works = -1
-				files.table.cutPower(t)
-				files.blank.cutPower(t)
-				s, want = files.open(t), read(files.open(t))
-				for i, sum := range want {
-					if !slices.Contains(may[i], sum) {
-						t.Fatalf("block %d has %d, and not one of %v", i, sum, may[i])
-					}
-				}
-				settle()
+				cutPower(t)
 			},
 		})
 	})

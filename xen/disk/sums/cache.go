@@ -55,6 +55,9 @@ func New(d device.Device) *Sums { return NewCache(most * pageSize).Open(d) }
 // NewSequential is New with a small cache, for a caller who goes through a disk once.
 func NewSequential(d device.Device) *Sums { return NewCache(sequentialPages * pageSize).Open(d) }
 
+// Budget returns how many bytes the table's cache may have.
+func (s *Sums) Budget() int64 { return int64(s.cache.limit) * pageSize }
+
 // Used returns how many bytes of sums are in memory.
 func (c *Cache) Used() int64 {
 	c.mu.Lock()
@@ -133,8 +136,22 @@ func (c *Cache) setChanged(p *page, changed bool) {
 	c.writers += min(s.changed, 1)
 }
 
+// unload drops the sums of a locked page that is unchanged.
+func (c *Cache) unload(p *page) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.unlist(p)
+	p.sums = nil
+}
+
 // remove takes a page that nobody uses out of memory. The caller holds c.mu.
 func (c *Cache) remove(p *page) {
+	c.unlist(p)
+	delete(p.table.pages, p.number)
+	c.pages--
+}
+
+func (c *Cache) unlist(p *page) {
 	c.setChanged(p, false)
 	if p.inLoaded != nil {
 		p.table.loaded.Remove(p.inLoaded)
@@ -142,6 +159,5 @@ func (c *Cache) remove(p *page) {
 	if p.inClean != nil {
 		c.clean.Remove(p.inClean)
 	}
-	delete(p.table.pages, p.number)
-	c.pages--
+	p.inLoaded, p.inClean = nil, nil
 }

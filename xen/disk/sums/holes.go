@@ -13,7 +13,7 @@ import (
 // a hole as long as it stores nothing but zeros, or what the BlankMap can hold.
 //
 // File systems have been known to call fresh data a hole, and the sums are what shows that for a disk's data. So the file system's word
-// counts only after a flush, and never for a page that the table has written itself.
+// counts only after a flush, and never for a page in which the table itself has stored sums.
 
 // fileHoles says which pages are holes.
 type fileHoles struct {
@@ -86,6 +86,16 @@ func (h *fileHoles) noteWrite(number int64) {
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		h.written.Set(uint32(number))
+	}
+}
+
+// noteErased follows the durable replacement of a page by zeros.
+func (h *fileHoles) noteErased(number int64) {
+	if h.findable {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		h.found.Set(uint32(number))
+		h.written.Clear(uint32(number))
 	}
 }
 
