@@ -11,7 +11,7 @@ TIME        = $(if $(PLANS),0,10m)
 BACKEND    ?= both
 REDUCE     ?= 1m
 # The folders that make campaign-coverage measures.
-COVERED     = engine xen/disk xen/internal/vm xen/internal/pool xen/internal/ops
+COVERED     = engine xen/disk xen/vm xen/pool xen/ops
 # Builds with a runtime that can be seeded. The target overlay writes the file.
 SEEDED      = -overlay=$(CURDIR)/out/overlay/overlay.json
 FUZZTIME   ?= 10s
@@ -19,7 +19,7 @@ FUZZTIME   ?= 10s
 ROUNDS     ?= 0
 # Planted bugs, with commas between them, that the table of make planted is about; none: all.
 BUGS       ?=
-PLANTED     = ./cmd/holdfast/internal/qualify ./scenarios ./scenarios/campaign/reduce ./engine/dr ./engine/lease ./engine/mirror ./engine/pair ./xen/internal/testbed/backend ./xen/internal/testbed/campaign
+PLANTED     = ./xen/qualify ./scenarios ./scenarios/campaign/reduce ./engine/dr ./engine/lease ./engine/mirror ./engine/pair ./xen/testbed/backend ./xen/testbed/campaign
 # Test programs that nobody debugs are linked without what a debugger needs.
 LIGHT       = -ldflags=-w
 # The longest that the tests of one package may take. Go's default of 10 minutes is too close for pools of daemons on a busy machine.
@@ -39,12 +39,12 @@ export HOLDFAST_SEED ?= 1
 TEST_TOOLS  = ifup mailpit mandoc ovs-vsctl promtool qemu-img restic upsc
 # After make test, make test-all runs PLAIN in full: the packages whose sweeps -short cuts down. It runs RACE with -short under the
 # race detector: the command, the daemon, the lab, and the other packages that start goroutines.
-PLAIN       = ./xen/internal/testbed/backend ./xen/internal/testbed/campaign \
-              $(addprefix ./,$(sort $(dir $(shell grep -rl 'testing.Short' --include='*.go' cmd/holdfast/internal engine faults reports scenarios sim))))
+PLAIN       = ./xen/testbed/backend ./xen/testbed/campaign \
+              $(addprefix ./,$(sort $(dir $(shell grep -rl 'testing.Short' --include='*.go' cmd/holdfast/internal xen/convert xen/qualify engine faults reports scenarios sim))))
 RACE       ?= $(addprefix ./,$(patsubst %/,%,$(sort $(dir $(shell grep -rlE '^[[:space:]]+go [a-z]|\.Go.func|AfterFunc.' --include='*.go' --exclude=planted_test.go reports scenarios sim))))) ./cmd/... ./xen/...
 # The arithmetic of TLS handshakes shares no memory, and is slow when instrumented. The race detector gets Go's own runtime, also in CI.
 RACE_FLAGS  = -race -overlay= $(foreach p,edwards25519/... mlkem,-gcflags=crypto/internal/fips140/$(p)=-race=false)
-# make lint runs go vet. The post-quantum part is half of a TLS handshake, so only the tests of xen/link and of the lab keep it.
+# make lint runs go vet. The post-quantum part is half of a TLS handshake, so only the tests of xen/member/link and of the lab keep it.
 TEST        = GODEBUG=tlsmlkem=0 $(GO) test $(LIGHT) -vet=off -timeout $(TEST_TIME)
 # Misfortunes in make disk-test.
 DISK_ROUNDS ?= 30
@@ -61,7 +61,7 @@ HOST         = bin/host
 # The longest that make lab-ci may take.
 LAB_CI_TIME ?= 25m
 # The packages of make kernel-test. The other tests of network code need nothing that build servers lack.
-KERNEL_TESTS ?= ./xen/plug ./xen/detour
+KERNEL_TESTS ?= ./xen/network/plug ./xen/network/detour
 # A regular expression for the drivers with which it also runs a power loss on Xen 4.17, such as remus.
 DRIVERS    ?=
 # More flags of make try, such as -vms 200.
@@ -72,7 +72,7 @@ export PATH := $(PATH):$(CURDIR)/$(TOOLS)/bin
 # How the targets named *-deps become root.
 SUDO       ?= sudo
 INSTALL_TOOLS = SUDO='$(SUDO)' GO='$(GO)' sh .ci/install-tools
-CONSOLE     = xen/internal/web/console
+CONSOLE     = xen/web/console
 NPM         = $(TOOLS)/npm/node_modules
 MAILPIT     = github.com/axllent/mailpit@v1.35.1
 # A shell command that ends a recipe which lacks the tool $(1): with success, unless HOLDFAST_REQUIRE_TOOLS is 1.
@@ -135,48 +135,48 @@ build: ## build bin/holdfast, static and without cgo, and bin/host, the files th
 	CGO_ENABLED=0 $(GO) build -trimpath -o bin/ ./cmd/holdfast
 	@CGO_ENABLED=0 GOOS=linux GOARCH=amd64 $(GO) build -trimpath -ldflags='-s -w' -o $(HOST)/usr/sbin/ ./cmd/holdfastd
 	@CGO_ENABLED=0 GOOS=linux GOARCH=amd64 $(GO) build -trimpath -ldflags='-s -w' -tags nolab -o $(HOST)/usr/bin/ ./cmd/holdfast
-	@install -D -m 644 xen/package/holdfastd.service $(HOST)/usr/lib/systemd/system/holdfastd.service
+	@install -D -m 644 xen/machine/package/holdfastd.service $(HOST)/usr/lib/systemd/system/holdfastd.service
 	@CGO_ENABLED=0 GOOS=linux GOARCH=amd64 $(GO) build -trimpath -buildvcs=false -ldflags='-s -w -buildid=' -o bin/holdfast-lab-init ./xen/lab/init
 
 try: ## run a simulated pool with its console, without Xen or root (TRY='-vms 200': a large one)
-	@CGO_ENABLED=0 $(GO) build -trimpath -tags nolab -o bin/try/ ./xen/internal/testbed/try/holdfast-try ./cmd/holdfast
+	@CGO_ENABLED=0 $(GO) build -trimpath -tags nolab -o bin/try/ ./xen/testbed/try/holdfast-try ./cmd/holdfast
 	@exec bin/try/holdfast-try -holdfast bin/try/holdfast $(TRY)
 
 package: GOFLAGS += -overlay=
 package: ## build the packages holdfast and holdfast-witness in out, as .deb and .rpm (ARCH=arm64: for a witness on ARM)
 	@mkdir -p out bin/package
-	CGO_ENABLED=0 GOOS=linux GOARCH=$(ARCH) $(GO) build -trimpath -ldflags='-s -w -X holdfast/xen/version.number=$(VERSION)' -o bin/package/$(ARCH)/usr/sbin/ ./cmd/holdfastd
-	CGO_ENABLED=0 GOOS=linux GOARCH=$(ARCH) $(GO) build -trimpath -ldflags='-s -w -X holdfast/xen/version.number=$(VERSION)' -tags nolab -o bin/package/$(ARCH)/usr/bin/ ./cmd/holdfast
-	CGO_ENABLED=0 GOOS=linux GOARCH=$(ARCH) $(GO) build -trimpath -ldflags='-s -w' -o bin/package/$(ARCH)/usr/lib/holdfast/ ./xen/internal/testbed/probe/holdfast-probe
+	CGO_ENABLED=0 GOOS=linux GOARCH=$(ARCH) $(GO) build -trimpath -ldflags='-s -w -X holdfast/xen/base/version.number=$(VERSION)' -o bin/package/$(ARCH)/usr/sbin/ ./cmd/holdfastd
+	CGO_ENABLED=0 GOOS=linux GOARCH=$(ARCH) $(GO) build -trimpath -ldflags='-s -w -X holdfast/xen/base/version.number=$(VERSION)' -tags nolab -o bin/package/$(ARCH)/usr/bin/ ./cmd/holdfast
+	CGO_ENABLED=0 GOOS=linux GOARCH=$(ARCH) $(GO) build -trimpath -ldflags='-s -w' -o bin/package/$(ARCH)/usr/lib/holdfast/ ./xen/qualify/probe/holdfast-probe
 	@rm -rf bin/package/$(ARCH)/man
-	@CGO_ENABLED=0 $(GO) run -trimpath -ldflags='-X holdfast/xen/version.number=$(VERSION)' -tags nolab,packaging ./cmd/holdfast package-files bin/package/$(ARCH)
-	@$(GO) run ./xen/package/copyright LICENSE bin/package/$(ARCH)/usr/sbin/holdfastd bin/package/$(ARCH)/usr/bin/holdfast > bin/package/$(ARCH)/copyright
-	@NFPM='$(GO) run $(NFPM)' ROOT=bin/package/$(ARCH) ARCH=$(ARCH) VERSION=$(VERSION) sh xen/package/pack.sh '$(PACKAGES)' '$(FORMATS)'
+	@CGO_ENABLED=0 $(GO) run -trimpath -ldflags='-X holdfast/xen/base/version.number=$(VERSION)' -tags nolab,packaging ./cmd/holdfast package-files bin/package/$(ARCH)
+	@$(GO) run ./xen/machine/package/copyright LICENSE bin/package/$(ARCH)/usr/sbin/holdfastd bin/package/$(ARCH)/usr/bin/holdfast > bin/package/$(ARCH)/copyright
+	@NFPM='$(GO) run $(NFPM)' ROOT=bin/package/$(ARCH) ARCH=$(ARCH) VERSION=$(VERSION) sh xen/machine/package/pack.sh '$(PACKAGES)' '$(FORMATS)'
 
 firmware: ## build the package holdfast-firmware in out: UEFI for guests, from Debian 13's source of OVMF
-	@bash xen/package/firmware/build.sh
+	@bash xen/machine/package/firmware/build.sh
 
 qemu-package: ## build the package holdfast-qemu in out, which keeps QEMU from growing with each checkpoint (needs gcc)
-	@sh xen/package/qemu/build.sh out
+	@sh xen/machine/package/qemu/build.sh out
 
 iso: GOFLAGS += -overlay=
 iso: iso-deps ## build the installation image in out: Debian 13 with Xen and Holdfast
 	@$(MAKE) --no-print-directory firmware qemu-package package FORMATS=deb ARCH=amd64 VERSION=$(VERSION)
 	CGO_ENABLED=0 GOOS=linux GOARCH=amd64 $(GO) build -trimpath -ldflags='-s -w' -o bin/package/ ./cmd/holdfast-install
-	@bash xen/package/iso/build.sh $(ISO) bin/package/holdfast-install \
+	@bash xen/machine/package/iso/build.sh $(ISO) bin/package/holdfast-install \
 	  out/holdfast_$(VERSION)_amd64.deb out/holdfast-witness_$(VERSION)_amd64.deb out/holdfast-firmware_*.deb out/holdfast-qemu_*.deb
 
 iso-test: iso debian-test-deps ## install two hosts and a witness from the image in emulated machines, operate and update them in Chromium, and break their components
 	@$(INSTALL_TOOLS) packages $(LAB_PACKAGES) iproute2 nftables openssh-client ovmf postgresql-client qemu-utils
-	HOLDFAST_ISO=$(abspath $(ISO)) $(GO) test -count=1 -timeout 1h -tags browser -run TestBuildDatabaseGuest ./xen/internal/testbed/isotest
+	HOLDFAST_ISO=$(abspath $(ISO)) $(GO) test -count=1 -timeout 1h -tags browser -run TestBuildDatabaseGuest ./xen/lab/isotest
 	for test in $(filter-out $(UPDATE_TEST),$(ISO_TESTS)); do \
 	  HOLDFAST_ISO=$(abspath $(ISO)) $(GO) test -exec 'unshare --map-root-user --net' -count=1 -timeout 3h -parallel 3 -tags browser \
-	    -run $$test -v ./xen/internal/testbed/isotest || exit; \
+	    -run $$test -v ./xen/lab/isotest || exit; \
 	done
 ifneq ($(filter $(UPDATE_TEST),$(ISO_TESTS)),)
 	@$(MAKE) --no-print-directory $(RELEASED_ISO) out/file-servers.tar iso VERSION=$(VERSION)+kit ISO=out/kit.iso
 	$(GO) test -count=1 -timeout 5h -tags browser -run $(UPDATE_TEST) -v -exec '$(AS_ROOT) unshare --net env HOLDFAST_ISO=$(abspath $(ISO)) \
-	  HOLDFAST_RELEASED_ISO=$(RELEASED_ISO) HOLDFAST_KIT=$(CURDIR)/out/kit.iso' ./xen/internal/testbed/isotest
+	  HOLDFAST_RELEASED_ISO=$(RELEASED_ISO) HOLDFAST_KIT=$(CURDIR)/out/kit.iso' ./xen/lab/isotest
 endif
 
 # It has a cache of its own, because a build deletes the cached system of any other.
@@ -215,7 +215,7 @@ seeded: overlay ## build bin/seeded/holdfast, in which a plan on daemons runs th
 	$(GO) build $(LIGHT) $(SEEDED) -o bin/seeded/ ./cmd/holdfast
 
 overlay:
-	@$(GO) run ./xen/internal/testbed/seededruntime "$$($(GO) env GOROOT)" out/overlay
+	@$(GO) run ./xen/testbed/seededruntime "$$($(GO) env GOROOT)" out/overlay
 
 # A program writes its counters only if its main package is instrumented too.
 campaign-coverage: overlay ## print the share of statements that SEEDS plans on daemons cover; writes out/coverage/profile.txt
@@ -245,9 +245,9 @@ ifeq ($(HAVE_CC),yes)
 	@$(MAKE) --no-print-directory race
 	@$(MAKE) --no-print-directory plain
 	@# Its daemons run in real time, and miss their heartbeats under the race detector on a busy machine.
-	$(TEST) ./xen/daemon/internal/compat
+	$(TEST) ./xen/testbed/compat
 else
-	$(TEST) ./xen/daemon/... ./xen/devicemodel
+	$(TEST) ./xen/daemon ./xen/testbed/compat ./xen/testbed/costbench ./xen/dom0/devicemodel
 	@$(MAKE) --no-print-directory plain
 	@echo "make test-all: no C compiler found, so the race detector was not run (make race needs one)"
 endif
@@ -255,10 +255,10 @@ endif
 	@$(HAVE_RELEASED) || echo "make test-all: the pool of mixed versions may have been SKIPPED: $(NO_RELEASED)"
 
 browser-test: ## test the console in Chromium, on a simulated pool (HOLDFAST_SCREENSHOTS=DIR saves every page)
-	$(TEST) -count=1 -tags browser -v ./xen/internal/testbed/try/browser
+	$(TEST) -count=1 -tags browser -v ./xen/testbed/try/browser
 
 browser-bench: ## measure the time from an action to the console's screen
-	$(GO) test $(LIGHT) -run '^$$' -bench . -benchtime 20x -tags browser ./xen/internal/testbed/try/browser
+	$(GO) test $(LIGHT) -run '^$$' -bench . -benchtime 20x -tags browser ./xen/testbed/try/browser
 
 script-test: ## test the console's script in Node.js
 	@command -v node >/dev/null || $(call LACKS,Node.js 26); node --test $(CONSOLE)/test/*.js
@@ -270,7 +270,7 @@ script-lint: ## check the types of the console's script
 plain: overlay
 	$(TEST) $(SEEDED) $(PLAIN)
 	$(TEST) -run '^TestResticRecipe|^TestEveryCommandInEveryPhase|^TestNUT$(if $(SLOW),|$(SLOW_NAMES))' ./cmd/holdfast ./cmd/holdfast/operate
-	$(GO) test $(LIGHT) -vet=off ./xen/link
+	$(GO) test $(LIGHT) -vet=off ./xen/member/link
 	@$(MAKE) --no-print-directory planted
 
 # Go's runtime gives all timers of a synctest bubble one context of the race detector, which crashes when two threads fire them at
@@ -286,18 +286,18 @@ disk-test: ## have hosts, disks and links fail while a guest writes, DISK_ROUNDS
 	HOLDFAST_ROUNDS=$(DISK_ROUNDS) $(GO) test -count=1 -timeout 12h -run Disk -v ./xen/daemon
 
 cost-bench: ## count the wake-ups, system calls and syncs of idling, a reply and disk requests; ROWS chooses rows, such as warm/commit
-	GOGC= $(GO) test $(LIGHT) -run '^$$' -bench 'Cost/$(value ROWS)' -benchtime 1x -timeout 1h ./xen/daemon/internal/costbench $(COST)
+	GOGC= $(GO) test $(LIGHT) -run '^$$' -bench 'Cost/$(value ROWS)' -benchtime 1x -timeout 1h ./xen/testbed/costbench $(COST)
 
 snapshot-bench: ## measure taking, keeping and reverting to a snapshot on XFS (as root); COST takes -snapshot-mib, -fill-kib and -no-hint
-	GOGC= $(GO) test $(LIGHT) -run '^$$' -bench Snapshot -benchtime 1x -timeout 2h ./xen/daemon/internal/costbench $(COST)
+	GOGC= $(GO) test $(LIGHT) -run '^$$' -bench Snapshot -benchtime 1x -timeout 2h ./xen/testbed/costbench $(COST)
 
 disk-bench idle-bench: cost-bench
 
 ft-bench: ## measure checkpoints between two daemons without Xen, beside memcpy, bare TLS and QEMU's multifd; ROWS chooses rows
-	HOLDFAST_FT_ROWS='$(value ROWS)' $(GO) test $(LIGHT) -run '^$$' -bench FT -benchtime 1x -timeout 1h ./xen/internal/testbed/ftbench
+	HOLDFAST_FT_ROWS='$(value ROWS)' $(GO) test $(LIGHT) -run '^$$' -bench FT -benchtime 1x -timeout 1h ./xen/testbed/ftbench
 
 large-bench: ## measure the pauses and the first copy's heap of a sparse 256 GiB guest, on a fake of Xen, and reads of a 4 TiB disk
-	$(GO) test -p 1 -run '^$$' -bench Large -benchtime 1x ./xen/capture ./xen/internal/vm/checkpoint ./xen/disk
+	$(GO) test -p 1 -run '^$$' -bench Large -benchtime 1x ./xen/dom0/capture ./xen/vm/checkpoint ./xen/disk
 
 portable: ## build the part of holdfast that proves for macOS and Windows; it is not run
 	@for system in darwin windows; do echo "build for $$system"; CGO_ENABLED=0 GOOS=$$system GOARCH=$(ARCH) $(GO) build -o /dev/null ./cmd/holdfast || exit 1; done
@@ -344,7 +344,7 @@ kernel-test: ## run the tests of network code on the kernel of installed hosts, 
 lab-ci: build ## a short job with real Xen hosts, if this machine can run them: power cuts under an HVM guest on Xen 4.20; also the tests with QEMU as a disk's client, and kernel-test
 	@command -v qemu-system-x86_64 >/dev/null || { echo "make lab-ci: skipped: there is no QEMU here (make lab-deps installs it)"; exit 0; }; \
 	export HOLDFAST_LAB=if-possible HOLDFAST_LAB_BIN='$(CURDIR)/bin'; run='$(GO) test $(LIGHT) -vet=off -count=1 -timeout $(LAB_CI_TIME)'; \
-	$(MAKE) --no-print-directory kernel-test && $$run ./xen/disk/direct ./xen/devicemodel && $$run -v -run '^TestEmulatedDiskPowerLoss$$' ./xen/lab \
+	$(MAKE) --no-print-directory kernel-test && $$run ./xen/disk/direct ./xen/dom0/devicemodel && $$run -v -run '^TestEmulatedDiskPowerLoss$$' ./xen/lab \
 	$(if $(DRIVERS),&& $$run -v -run 'DriversOnHosts/$(DRIVERS)' ./xen/lab/certify)
 
 demo: ## a VM survives the loss of its host, on real Xen hosts in emulated machines; writes out/demo/index.html
@@ -358,7 +358,7 @@ lab-baseline: build ## measure today's ways to protect a VM, RUNS times each (de
 	bin/holdfast lab baseline --runs $(RUNS)
 
 workload-bench: build ## measure xz, iperf3, fio, pgbench and Redis in a Debian guest: unprotected, at ha and ft, with DRBD and with Remus
-	CGO_ENABLED=0 $(GO) build -trimpath -o bin/workload-bench ./xen/lab/internal/workloadbench
+	CGO_ENABLED=0 $(GO) build -trimpath -o bin/workload-bench ./xen/lab/workloadbench
 	$(if $(filter -profile,$(WORKLOADS)),CGO_ENABLED=0 GOOS=linux GOARCH=amd64 $(GO) build -trimpath -ldflags='-s -w' -tags profile -o $(HOST)/usr/sbin/ ./cmd/holdfastd)
 	bin/workload-bench -daemon $(HOST) $(WORKLOADS)
 

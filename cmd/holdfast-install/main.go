@@ -12,9 +12,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"holdfast/cmd/internal/install"
-	"holdfast/cmd/internal/program"
-	"holdfast/cmd/internal/storage"
+	"holdfast/xen/machine/install"
+	"holdfast/xen/machine/program"
+	"holdfast/xen/machine/storage"
 )
 
 func main() {

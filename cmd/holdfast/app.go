@@ -11,7 +11,7 @@ import (
 
 	"holdfast/reports"
 	"holdfast/scenarios"
-	"holdfast/xen/version"
+	"holdfast/xen/base/version"
 )
 
 // app is what the commands need from outside, so that tests can stand in for each part.

@@ -38,12 +38,12 @@ var besideCode = []string{
 	"../../xen/FORMATS.md",
 	"../../xen/README.md",
 	"../../xen/api/README.md",
-	"../../xen/daemon/internal/costbench/README.md",
-	"../../xen/internal/testbed/README.md",
-	"../../xen/internal/testbed/ftbench/README.md",
+	"../../xen/testbed/costbench/README.md",
+	"../../xen/testbed/README.md",
+	"../../xen/testbed/ftbench/README.md",
 	"../../xen/lab/README.md",
 	"../../xen/lab/baseline/README.md",
-	"../../xen/lab/internal/workloadbench/README.md",
+	"../../xen/lab/workloadbench/README.md",
 }
 
 // manual reads all pages.
@@ -183,7 +183,9 @@ func TestAdviceNamesWhatExists(t *testing.T) {
 			assert.True(t, err == nil && cmd != root, "%s: %s", path, found[0])
 		}
 	}
-	for _, folder := range []string{"operate", "../../xen/daemon", "../../xen/internal/*/*", "../../xen/member", "../../xen/api", "../../xen/package"} {
+	for _, folder := range []string{
+		"operate", "../../xen/daemon", "../../xen/member", "../../xen/api", "../../xen/*/*",
+	} {
 		paths, err := filepath.Glob(folder + "/*")
 		require.NoError(t, err)
 		require.NotEmpty(t, paths, folder)

@@ -77,7 +77,7 @@ so Ctrl-C loses none. Give --time, --seeds or both.`,
 	flags.Uint64Var(&e.first, "first", 0, "first seed; 0 means the current time in microseconds, which no earlier run has reached")
 	flags.IntVar(&e.jobs, "jobs", runtime.GOMAXPROCS(0), "seeds to run at a time, 1 or more")
 	flags.StringVar(&e.out, "out", "out/explore", "folder that gets a report for each run and backend")
-	flags.StringVar(&e.plans, "plans", "xen/internal/testbed/campaign/testdata/found", "folder for failures on daemons")
+	flags.StringVar(&e.plans, "plans", "xen/testbed/campaign/testdata/found", "folder for failures on daemons")
 	flags.StringVar(&e.scripts, "scripts", "scenarios/campaign/testdata/found", "folder for failures on the simulator")
 	return cmd
 }

@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"holdfast/cmd/internal/helper"
-	"holdfast/cmd/internal/hostprep"
+	"holdfast/xen/machine/helper"
+	"holdfast/xen/machine/hostprep"
 )
 
 // helperCommand is what holdfast-helper@.service runs, with the daemon's connection as its input and output.

@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast/cmd/holdfast/internal/manpage"
-	"holdfast/xen/version"
+	"holdfast/xen/base/version"
 )
 
 // addPackagingCommand adds the command with which "make package" writes the manual pages and the shell completion.

@@ -14,9 +14,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast/engine/model"
-	"holdfast/xen/hypercall"
-	"holdfast/xen/link"
+	"holdfast/xen/dom0/hypercall"
 	"holdfast/xen/member"
+	"holdfast/xen/member/link"
 )
 
 // machine is what init and join have to know of the machine that they run on.

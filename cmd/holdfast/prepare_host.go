@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
-	"holdfast/cmd/internal/hostprep"
 	"holdfast/reports/textfile"
+	"holdfast/xen/machine/hostprep"
 	"holdfast/xen/member"
 )
 

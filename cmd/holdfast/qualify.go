@@ -19,12 +19,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"holdfast/cmd/holdfast/internal/qualify"
 	"holdfast/cmd/holdfast/internal/terminal"
 	"holdfast/cmd/holdfast/internal/unitflag"
 	"holdfast/reports"
 	"holdfast/reports/render"
 	"holdfast/xen/api"
+	"holdfast/xen/qualify"
 )
 
 const qualifyHelp = `Checks on this host and one other that nothing acknowledged is lost, and writes a report without secrets: index.html,

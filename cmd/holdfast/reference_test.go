@@ -16,7 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"holdfast/xen/api"
-	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/testbed/daemontest"
 )
 
 func TestHelpListsEveryCommandUnderItsJob(t *testing.T) {

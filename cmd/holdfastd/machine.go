@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"holdfast/xen/base/version"
 	"holdfast/xen/member"
-	"holdfast/xen/version"
 )
 
 // installed returns daemon.Config.Installed. It starts no process for as long as the file at path is the one that runs.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/version"
+	"holdfast/xen/base/version"
 )
 
 func TestInstalled(t *testing.T) {

@@ -16,13 +16,13 @@ import (
 	"time"
 
 	"holdfast/xen/api"
+	"holdfast/xen/base/version"
 	"holdfast/xen/daemon"
-	"holdfast/xen/disk/kernel"
 	"holdfast/xen/dom0"
-	"holdfast/xen/journal"
+	"holdfast/xen/dom0/kernel"
+	"holdfast/xen/hypervisor/xlcfg"
 	"holdfast/xen/member"
-	"holdfast/xen/version"
-	"holdfast/xen/xlcfg"
+	"holdfast/xen/member/journal"
 )
 
 // places are where the daemon finds everything.

@@ -17,9 +17,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/engine/model"
-	"holdfast/xen/daemon/daemontest"
-	"holdfast/xen/link"
 	"holdfast/xen/member"
+	"holdfast/xen/member/link"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // TestMain is holdfastd itself when a test starts it as such.

@@ -12,8 +12,8 @@ import (
 
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/member"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // TestWitnessWithoutRoot: root joins a machine that is set up as the package holdfast-witness leaves it. The daemon runs as

@@ -3,7 +3,7 @@ package api
 import (
 	"io"
 
-	"holdfast/xen/internal/archive"
+	"holdfast/xen/disk/archive"
 )
 
 // The format of backups, for clients. xen/FORMATS.md specifies it.

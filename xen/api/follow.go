@@ -7,9 +7,9 @@ import (
 
 	"connectrpc.com/connect"
 
+	"holdfast/xen/api/goal"
 	v1 "holdfast/xen/api/holdfast/v1"
 	rpc "holdfast/xen/api/holdfast/v1/holdfastv1connect"
-	"holdfast/xen/api/internal/goal"
 )
 
 // GoalOf returns the function that tells from a status how far a command is, after the pool has answered it with DONE. It returns nil

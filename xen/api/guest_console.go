@@ -13,7 +13,7 @@ import (
 	"connectrpc.com/connect"
 	"github.com/coder/websocket"
 
-	"holdfast/xen/internal/base/relay"
+	"holdfast/xen/base/relay"
 )
 
 // GuestConsole is a way to use a guest without its network. Each is a WebSocket, for operators.

@@ -7,7 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/internal/base/setting"
+	"holdfast/xen/member/setting"
 )
 
 // Settings returns the keys that a kind of request can change, and their description for a command's help.

@@ -6,9 +6,9 @@ import (
 	"path/filepath"
 	"time"
 
+	"holdfast/xen/api/bundle"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/internal/base/bundle"
-	"holdfast/xen/version"
+	"holdfast/xen/base/version"
 )
 
 // WriteSupportBundle writes a .tar.gz with files, and a README that lists them and their errors.

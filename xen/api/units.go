@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"time"
 
-	"holdfast/xen/internal/base/units"
+	"holdfast/xen/base/units"
 )
 
 // ParseSize returns the bytes of a size as operators write it: "500M", "20GB", "1.5 TiB". All units are powers of 1024.

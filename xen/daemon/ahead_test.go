@@ -7,9 +7,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/daemon/daemontest"
-	"holdfast/xen/hypervisor/memory"
-	"holdfast/xen/state"
+	"holdfast/xen/hypervisor/state"
+	"holdfast/xen/testbed/daemontest"
+	"holdfast/xen/testbed/memory"
 )
 
 // coldPool returns a pool with the large ft VM db on a, at the start of a long epoch, and the VM's guest and twin.

@@ -7,7 +7,7 @@ import (
 
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // TestOnlyAdministratorsSupplyConfigurations: a configuration names what root opens and runs. Operators still change levels.

@@ -17,8 +17,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/disk/nbd/nbdtest"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // target is a disk that is measured.

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // TestBootLoaderReadsTheDisk: a boot loader such as pygrub runs in dom0 while the toolstack makes the domain, and finds the kernel that the guest has installed.

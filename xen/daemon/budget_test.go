@@ -14,9 +14,9 @@ import (
 
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
-	"holdfast/xen/hypervisor/memory"
-	"holdfast/xen/state"
+	"holdfast/xen/hypervisor/state"
+	"holdfast/xen/testbed/daemontest"
+	"holdfast/xen/testbed/memory"
 )
 
 // largeGuest is the memory of the guests in these tests. It is more than the smaller budgets.

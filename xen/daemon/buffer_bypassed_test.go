@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/hypervisor"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // changingSwitch has a bridge for the guest db alone, whose datapath a test can change. Package dom0 tests the real Open vSwitch.

@@ -13,9 +13,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
-	"holdfast/xen/hypervisor/memory"
-	"holdfast/xen/state"
+	"holdfast/xen/hypervisor/state"
+	"holdfast/xen/testbed/daemontest"
+	"holdfast/xen/testbed/memory"
 )
 
 // protectLarge protects a guest whose memory has no blank page.

@@ -11,9 +11,9 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/api"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/journal"
-	"holdfast/xen/link"
 	"holdfast/xen/member"
+	"holdfast/xen/member/journal"
+	"holdfast/xen/member/link"
 )
 
 // Config is what a daemon has to know of its pool and its machine. NewConfig returns the defaults.

@@ -8,8 +8,8 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/api"
-	"holdfast/xen/internal/core/events"
-	"holdfast/xen/internal/observe/status"
+	"holdfast/xen/core/events"
+	"holdfast/xen/observe/status"
 )
 
 // Daemon is one running member of a pool.

@@ -1,8 +1,8 @@
 package daemon
 
 import (
-	"holdfast/xen/internal/observe/doctor"
-	"holdfast/xen/internal/observe/support"
+	"holdfast/xen/observe/doctor"
+	"holdfast/xen/observe/support"
 )
 
 // diagnostics is the API's service Diagnostics.

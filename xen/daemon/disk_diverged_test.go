@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/disk/device"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // rottenMedium returns a wrong byte at rottenAt of one file, which keeps its content and its timestamps.

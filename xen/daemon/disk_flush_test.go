@@ -10,9 +10,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/disk/device"
 	"holdfast/xen/disk/nbd/nbdtest"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // syncCounter is a device.Opener that counts the syncs of the files with a VM's disks.

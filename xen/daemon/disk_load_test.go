@@ -13,8 +13,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/disk/nbd/nbdtest"
+	"holdfast/xen/testbed/daemontest"
 )
 
 const sectorBytes = 512

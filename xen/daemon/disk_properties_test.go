@@ -12,10 +12,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/disk/device/devicetest"
 	"holdfast/xen/disk/nbd/nbdtest"
 	"holdfast/xen/hypervisor"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // describedWay is a host all of whose devices have the same properties.

@@ -15,8 +15,8 @@ import (
 
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon"
-	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/disk/device"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // restartWith restarts the daemon of a member after change has set it up differently.

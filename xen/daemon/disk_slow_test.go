@@ -17,10 +17,10 @@ import (
 	"holdfast/engine/model"
 	simdisk "holdfast/sim/disk"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/disk/nbd/nbdtest"
-	"holdfast/xen/internal/testbed/storage"
 	"holdfast/xen/member"
+	"holdfast/xen/testbed/daemontest"
+	"holdfast/xen/testbed/storage"
 )
 
 // hardDisk is the time of a write on a device that does 200 a second.

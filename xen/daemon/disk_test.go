@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/disk/nbd/nbdtest"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // TestDisksSurviveTheirHost: what a guest has written and flushed is there when its host is gone, on each of its disks, to the last sector.

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/disk/device"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // worn has a disk that cannot read one place, if that is spoilt, until somebody writes there.

@@ -11,9 +11,9 @@ import (
 
 	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/disk/layout"
 	"holdfast/xen/hypervisor"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // TestUnfitDisks: a disk that the pool cannot keep is refused before anything happens, and the answer says which one and why.

@@ -1,4 +1,4 @@
-// Package daemon runs the engine on a real member of a pool. It only wires up the parts below xen/internal, and is their exported
+// Package daemon runs the engine on a real member of a pool. It only wires up the other parts of xen, and is their exported
 // facade. docs/dev/architecture.md shows how they work together, and package node has the rules of the loop.
 //
 // # When the daemon ends

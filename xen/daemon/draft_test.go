@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/hypervisor"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // TestDomainIsMadeAhead: the second home has the domain when the pool decides, and has none when the host was only late. A boot loader reads no disk before that.

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/assert"
 
 	"holdfast/engine/model"
-	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // An effect that is added to the engine needs a handler in the daemon.

@@ -9,7 +9,7 @@ import (
 
 	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // shortEpochs returns a pool with the daemon's own epochs and the ft VM db on a, and the number of checkpoints that it has taken.

@@ -2,7 +2,7 @@ package daemon
 
 import (
 	"holdfast/engine/model"
-	"holdfast/xen/internal/vm/guest"
+	"holdfast/xen/vm/guest"
 )
 
 // WriteLatencyTarget stores a VM's latency target in the pool's log.

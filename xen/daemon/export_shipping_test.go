@@ -1,6 +1,6 @@
 package daemon
 
-import "holdfast/xen/internal/vm/recovery"
+import "holdfast/xen/vm/recovery"
 
 // Shipped returns what this host has sent to a VM's recovery copy, and keeps for it.
 func (d *Daemon) Shipped(name string) (stats recovery.Stats) {

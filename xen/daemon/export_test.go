@@ -5,11 +5,11 @@ import (
 	"net"
 
 	"holdfast/engine/model"
+	"holdfast/xen/core/node"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/internal/core/node"
-	"holdfast/xen/internal/pool/cluster"
-	"holdfast/xen/link"
 	"holdfast/xen/member"
+	"holdfast/xen/member/link"
+	"holdfast/xen/pool/cluster"
 )
 
 // Handles reports whether a kind of effect has a handler.

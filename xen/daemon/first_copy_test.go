@@ -11,8 +11,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/disk/device"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // meteredDevices counts the bytes that are written to the data file of a copy.

@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/disk/nbd/nbdtest"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // TestDisksGrow: a guest that runs gets more of its disks, behind what it has, and both hosts have that.

@@ -12,7 +12,7 @@ import (
 
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // A host that loses its power at whatever stage of a checkpoint takes nothing with it that a client was told.

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"holdfast/engine/model"
-	"holdfast/xen/internal/core/events"
-	"holdfast/xen/internal/core/health"
-	"holdfast/xen/internal/vm/hostwatch"
+	"holdfast/xen/core/events"
+	"holdfast/xen/core/health"
+	"holdfast/xen/vm/hostwatch"
 )
 
 // watchHost starts the sensors for the member's disks and ports, and the repairs that belong to them.

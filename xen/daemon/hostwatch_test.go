@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
-	"holdfast/xen/internal/testbed/tools"
+	"holdfast/xen/testbed/daemontest"
+	"holdfast/xen/testbed/tools"
 )
 
 // The guest is idle, so only the sensor can find that the disk is gone.

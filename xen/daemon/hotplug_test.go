@@ -6,9 +6,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/hypervisor/memory"
+	"holdfast/xen/testbed/daemontest"
+	"holdfast/xen/testbed/memory"
 )
 
 // TestHotpluggedDevicesRaiseAnAlarm: every member says that such a guest is not redundant, until the device is detached. A CD drive does not count.

@@ -14,9 +14,9 @@ import (
 
 	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
-	"holdfast/xen/link"
 	"holdfast/xen/member"
+	"holdfast/xen/member/link"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // TestMachinesJoinAtOnce: whoever sets up several machines at once has each of them invited and taken in, with a number of its own.

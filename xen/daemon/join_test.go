@@ -9,8 +9,8 @@ import (
 
 	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/member"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // TestTokens: a token counts once, for a machine that can join. One that is refused keeps it, and others that come at the same time disturb nobody.

@@ -6,8 +6,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/hypervisor"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // TestGuestThatWasBeingEndedIsEnded: a daemon that died while it ended a guest may have taken the guest's disks away. The next life ends what is left of it,

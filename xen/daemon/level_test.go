@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // TestLowerLevelNeedsNoTwin: a VM that leaves level ft gives the other host its memory back, and gets a new twin when it returns.

@@ -7,7 +7,7 @@ import (
 
 	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // TestMovedAlready: an order to move a VM names the host. So one that comes when somebody else has moved it there does not move it back.

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // TestLostWithItsOnlyCopy: a VM whose host died with the only complete copy is down, and whoever watches the pool is told so, although nobody can be certain.

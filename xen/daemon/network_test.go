@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // TestCarriesNoLongerThanNeeded: a host that carried the traffic of another one's guest ends that when it is over. So it does if its daemon was away then, or

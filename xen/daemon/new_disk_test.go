@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
-	"holdfast/xen/internal/testbed/tools"
+	"holdfast/xen/testbed/daemontest"
+	"holdfast/xen/testbed/tools"
 )
 
 // The test does what the helper does: it detaches the dead file system, and mounts an empty one in its place.

@@ -7,9 +7,9 @@ import (
 
 	"holdfast/xen/api"
 	"holdfast/xen/api/holdfast/v1/holdfastv1connect"
-	"holdfast/xen/internal/observe/notify"
-	"holdfast/xen/internal/ops/destinations"
-	"holdfast/xen/internal/ops/manage"
+	"holdfast/xen/observe/notify"
+	"holdfast/xen/ops/destinations"
+	"holdfast/xen/ops/manage"
 )
 
 // operators is the daemon as its API sees it: the manager is the service Pool, and other parts have services of their own.

@@ -3,7 +3,7 @@ package daemon
 import (
 	"time"
 
-	"holdfast/xen/internal/pool/settings"
+	"holdfast/xen/pool/settings"
 )
 
 // outputLease returns the function that says how long the output leases are that this host asks for and grants at present.

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"holdfast/engine/pool"
-	"holdfast/xen/internal/core/health"
-	"holdfast/xen/internal/observe/status"
+	"holdfast/xen/core/health"
+	"holdfast/xen/observe/status"
 )
 
 // Only the toolstack knows which guests an earlier daemon has left, and the engine has to learn that first. So while the toolstack

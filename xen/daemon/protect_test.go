@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/assert"
 
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // TestGuestsTakenInAtOnce: two operators have guests of different hosts protected at the same moment, and both are.

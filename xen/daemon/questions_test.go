@@ -10,7 +10,7 @@ import (
 
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // TestClientsNeedNotAskAgain: what clients had asked when the guest's host was lost, the guest is asked again where it goes on. That holds

@@ -8,10 +8,10 @@ import (
 
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/internal/web/access"
-	"holdfast/xen/internal/web/console"
-	"holdfast/xen/internal/web/remote"
 	"holdfast/xen/member"
+	"holdfast/xen/web/access"
+	"holdfast/xen/web/console"
+	"holdfast/xen/web/remote"
 )
 
 // Remote overrides the address and the certificate with which this machine serves remote callers, while the pool's setting

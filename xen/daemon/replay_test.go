@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // TestReplayMakesNoEvents: a daemon that starts applies the log again, and does not report those decisions a second time.

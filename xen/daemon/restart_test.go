@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // A member that restarts knows the others again, also those that joined after it, and takes none for a stranger.

@@ -9,8 +9,8 @@ import (
 
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
-	"holdfast/xen/hypervisor/memory"
+	"holdfast/xen/testbed/daemontest"
+	"holdfast/xen/testbed/memory"
 )
 
 // TestRestlessGuest: a guest that does not stand still for a checkpoint may do nothing else while it is asked. So it is asked more and more seldom, and people

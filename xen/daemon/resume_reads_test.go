@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // TestDeviceModelReadsWhileItResumes: QEMU reads from each disk while it loads its state, and the guest cannot resume before that read ends.

@@ -13,9 +13,9 @@ import (
 
 	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/disk/nbd/nbdtest"
-	"holdfast/xen/hypervisor/memory"
+	"holdfast/xen/testbed/daemontest"
+	"holdfast/xen/testbed/memory"
 )
 
 const (

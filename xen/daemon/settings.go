@@ -8,14 +8,14 @@ import (
 	"holdfast/engine/dr"
 	"holdfast/engine/mirror"
 	"holdfast/engine/model"
+	"holdfast/xen/core/node"
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/sums"
-	"holdfast/xen/internal/core/node"
-	"holdfast/xen/internal/pool/cluster"
-	"holdfast/xen/internal/vm/checkpoint"
-	"holdfast/xen/internal/vm/sharedstorage"
-	"holdfast/xen/link"
 	"holdfast/xen/member"
+	"holdfast/xen/member/link"
+	"holdfast/xen/pool/cluster"
+	"holdfast/xen/vm/checkpoint"
+	"holdfast/xen/vm/sharedstorage"
 )
 
 // silence is after what time without a word from its other end a connection is given up: longer than the engine takes to suspect a member.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"log/slog"
 
-	"holdfast/xen/internal/ops/setup"
+	"holdfast/xen/machine/setup"
 )
 
 // RunSetup is holdfast-setup.service, with which a browser forms a pool. It runs in a process of its own until ctx ends, and is given

@@ -11,7 +11,7 @@ import (
 
 	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // A VM on shared storage may run only where a watchdog stops it in time, and this daemon arms none. Other runners of the engine can make one.

@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
-	"holdfast/xen/internal/core/node"
+	"holdfast/xen/core/node"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // uniqueWrites makes each write differ from the others, or the recovery copy would have most extents already.

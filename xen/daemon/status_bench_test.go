@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/hypervisor"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // BenchmarkStatus asks one of 8 daemons for the status of 200 VMs, through its socket. Every tenth VM has level ft, so that all hosts

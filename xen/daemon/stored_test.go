@@ -14,8 +14,8 @@ import (
 	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon"
-	"holdfast/xen/hypervisor/memory"
 	"holdfast/xen/member"
+	"holdfast/xen/testbed/memory"
 )
 
 // What a member stored with an earlier release opens whole. Each folder below testdata/stored is the state of host b of

@@ -7,8 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/disk/device"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // slow opens files of copies late.

@@ -3,8 +3,8 @@ package daemon
 import (
 	"fmt"
 
-	"holdfast/xen/internal/base/echo"
-	"holdfast/xen/internal/vm/guestnet"
+	"holdfast/xen/network/echo"
+	"holdfast/xen/vm/guestnet"
 )
 
 // ticketOwner names this member to the kernel.

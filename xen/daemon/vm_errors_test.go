@@ -11,8 +11,8 @@ import (
 
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
-	"holdfast/xen/hypervisor/memory"
+	"holdfast/xen/testbed/daemontest"
+	"holdfast/xen/testbed/memory"
 )
 
 // A daemon that ends by itself fails each of these tests when it is stopped.

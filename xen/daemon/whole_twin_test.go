@@ -9,9 +9,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
-	"holdfast/xen/hypervisor/memory"
-	"holdfast/xen/state"
+	"holdfast/xen/hypervisor/state"
+	"holdfast/xen/testbed/daemontest"
+	"holdfast/xen/testbed/memory"
 )
 
 // balloonedGuest starts a pool with the guest db at level restart. It has given back more pages in a row than the first copy reads at once.

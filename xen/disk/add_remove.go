@@ -8,11 +8,11 @@ import (
 	"slices"
 
 	"holdfast/engine/model"
+	"holdfast/xen/disk/claim"
 	"holdfast/xen/disk/device"
 	"holdfast/xen/disk/layout"
 	"holdfast/xen/disk/marks"
 	"holdfast/xen/disk/sums"
-	"holdfast/xen/internal/base/claim"
 )
 
 // An added disk enlarges the copy, as growth does. A removed disk keeps its place in the copy's space, which then reads as zeros.

@@ -12,9 +12,9 @@ import (
 	"sync/atomic"
 
 	"holdfast/engine/model"
+	"holdfast/xen/base/iolock"
+	"holdfast/xen/disk/claim"
 	"holdfast/xen/disk/marks"
-	"holdfast/xen/internal/base/claim"
-	"holdfast/xen/internal/base/iolock"
 )
 
 // ErrObsolete is returned for a baseline whose copy has been opened since, or is gone. It says nothing about the disks.

@@ -11,7 +11,7 @@ import (
 	"holdfast/xen/disk/layout"
 	"holdfast/xen/disk/marks"
 	"holdfast/xen/disk/sums"
-	"holdfast/xen/internal/testbed/tools"
+	"holdfast/xen/testbed/tools"
 )
 
 // After a crash, a block in the write intent can be newer than its checksum. A snapshot must not take that for damage.

@@ -7,11 +7,11 @@ import (
 	"slices"
 
 	"holdfast/engine/model"
+	"holdfast/xen/disk/claim"
 	"holdfast/xen/disk/device"
 	"holdfast/xen/disk/layout"
 	"holdfast/xen/disk/marks"
 	"holdfast/xen/disk/sums"
-	"holdfast/xen/internal/base/claim"
 )
 
 var errLostData = errors.New("the copy has lost data that it had stored")

@@ -6,8 +6,8 @@ import (
 	"sync"
 
 	"holdfast/engine/model"
+	"holdfast/xen/base/iolock"
 	"holdfast/xen/disk/marks"
-	"holdfast/xen/internal/base/iolock"
 )
 
 // Held are writes of a guest whose memory this host keeps too: they wait until the checkpoint to which they belong is acknowledged (R6). They outlive the

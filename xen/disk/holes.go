@@ -12,10 +12,10 @@ import (
 	"sync/atomic"
 
 	"holdfast/engine/model"
+	"holdfast/xen/disk/claim"
 	"holdfast/xen/disk/device"
 	"holdfast/xen/disk/marks"
 	"holdfast/xen/disk/sums"
-	"holdfast/xen/internal/base/claim"
 )
 
 // holes are the blocks of a copy that are known to be wrong, or that the device cannot read. Each one counts as unreadable until somebody writes there, also

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
-	"holdfast/xen/internal/base/claim"
+	"holdfast/xen/disk/claim"
 )
 
 // TestCopiesWaitForTheirFileSystem: where it is not mounted no copy is made in its place.

@@ -8,11 +8,11 @@ import (
 	"slices"
 
 	"holdfast/engine/model"
+	"holdfast/xen/disk/claim"
 	"holdfast/xen/disk/device"
 	"holdfast/xen/disk/layout"
 	"holdfast/xen/disk/marks"
 	"holdfast/xen/disk/sums"
-	"holdfast/xen/internal/base/claim"
 )
 
 var (

@@ -9,7 +9,7 @@ import (
 	"sync"
 
 	"holdfast/engine/model"
-	"holdfast/xen/internal/base/claim"
+	"holdfast/xen/disk/claim"
 )
 
 // kept is how often a copy promised that something is durable, as remembered on another device. A copy that shows less lied about that, or somebody

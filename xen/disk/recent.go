@@ -14,9 +14,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/engine/model"
+	"holdfast/xen/base/iolock"
 	"holdfast/xen/disk/marks"
 	"holdfast/xen/disk/sums"
-	"holdfast/xen/internal/base/iolock"
 )
 
 // When the daemon crashes, the kernel keeps the data that it has written, but the newest checksums were in the daemon's memory. So each

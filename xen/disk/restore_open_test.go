@@ -11,7 +11,7 @@ import (
 	"holdfast/xen/disk/layout"
 	"holdfast/xen/disk/marks"
 	"holdfast/xen/disk/sums"
-	"holdfast/xen/internal/testbed/tools"
+	"holdfast/xen/testbed/tools"
 )
 
 const revertedSize = 4 << 20

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"holdfast/engine/model"
+	"holdfast/xen/disk/claim"
 	"holdfast/xen/disk/marks"
-	"holdfast/xen/internal/base/claim"
 )
 
 // scrubFile has a storedScrub, in JSON. If it is lost, work is repeated.

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"holdfast/engine/model"
-	"holdfast/xen/internal/base/iolock"
+	"holdfast/xen/base/iolock"
 )
 
 // After a crash, a block that does not match its checksum may merely have been written last. But an extent can stay in the write

@@ -1,9 +1,9 @@
 package dom0
 
 import (
-	"holdfast/xen/capture"
-	"holdfast/xen/internal/base/capability"
-	"holdfast/xen/twin"
+	"holdfast/xen/dom0/capture"
+	"holdfast/xen/dom0/twin"
+	"holdfast/xen/hypervisor/capability"
 )
 
 // Xen has every optional capability.

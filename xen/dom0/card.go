@@ -12,12 +12,12 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"holdfast/engine/model"
-	"holdfast/xen/detour"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/overhear"
-	"holdfast/xen/plug"
-	"holdfast/xen/tunnel"
-	"holdfast/xen/xlcfg"
+	"holdfast/xen/hypervisor/xlcfg"
+	"holdfast/xen/network/detour"
+	"holdfast/xen/network/overhear"
+	"holdfast/xen/network/plug"
+	"holdfast/xen/network/tunnel"
 )
 
 // card is a guest's network card: its plug, and its way to the network.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/plug"
+	"holdfast/xen/network/plug"
 )
 
 func TestACardThatKeepsAcksLoadsNoPrograms(t *testing.T) {

@@ -1,6 +1,6 @@
 package dom0
 
-import "holdfast/xen/internal/vm/guestnet"
+import "holdfast/xen/vm/guestnet"
 
 // The interface is optional, so nothing else would notice that a card has lost it.
 var _ guestnet.BPDUFilter = (*card)(nil)

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/plug"
+	"holdfast/xen/network/plug"
 )
 
 // TestUnpluggedCard: a guest with Xen's drivers puts its emulated card away when it starts. That is no error, and that one of Xen's kind is missing is.

@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/internal/testbed/conformance"
-	"holdfast/xen/xlcfg"
+	"holdfast/xen/hypervisor/xlcfg"
+	"holdfast/xen/testbed/conformance"
 )
 
 // TestConformance needs a dom0 without a daemon. HOLDFAST_XEN_GUEST is the configuration file of a guest that it may boot and destroy,

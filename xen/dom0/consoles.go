@@ -10,11 +10,11 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"holdfast/xen/devicemodel"
-	"holdfast/xen/hypercall"
+	"holdfast/xen/dom0/devicemodel"
+	"holdfast/xen/dom0/hypercall"
+	"holdfast/xen/dom0/xenstore"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/internal/base/capability"
-	"holdfast/xen/xenstore"
+	"holdfast/xen/hypervisor/capability"
 )
 
 // consoleLock is the file that "xl console" locks, by the number of the domain.

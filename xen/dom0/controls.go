@@ -3,8 +3,8 @@ package dom0
 import (
 	"context"
 
-	"holdfast/xen/capture"
-	"holdfast/xen/devicemodel"
+	"holdfast/xen/dom0/capture"
+	"holdfast/xen/dom0/devicemodel"
 )
 
 // CanReboot implements hypervisor.Rebooter. ACPI has a button that powers a machine off, but none that asks it to reboot.

@@ -3,7 +3,7 @@ package dom0
 import (
 	"errors"
 
-	"holdfast/xen/hypercall"
+	"holdfast/xen/dom0/hypercall"
 	"holdfast/xen/hypervisor"
 )
 

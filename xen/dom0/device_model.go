@@ -9,10 +9,10 @@ import (
 	"strings"
 	"time"
 
-	"holdfast/xen/devicemodel"
-	"holdfast/xen/hypercall"
+	"holdfast/xen/dom0/devicemodel"
+	"holdfast/xen/dom0/hypercall"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/internal/base/capability"
+	"holdfast/xen/hypervisor/capability"
 )
 
 // CheckDeviceModel implements capability.DeviceModelChecker.

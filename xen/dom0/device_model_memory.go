@@ -5,7 +5,7 @@ import (
 	"os"
 	"strings"
 
-	"holdfast/xen/internal/base/capability"
+	"holdfast/xen/hypervisor/capability"
 )
 
 // usualDeviceModelKiB is several times the memory of a QEMU that has just started.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/hypercall"
+	"holdfast/xen/dom0/hypercall"
 )
 
 func TestDeviceModelExited(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	"holdfast/xen/xlcfg"
+	"holdfast/xen/hypervisor/xlcfg"
 )
 
 // prepareDisconnected makes the bridge for a guest's disconnected NICs, if it has any, and returns the configuration for xl.

@@ -6,11 +6,11 @@ import (
 
 	"github.com/stretchr/testify/assert"
 
-	"holdfast/xen/detour"
-	"holdfast/xen/overhear"
-	"holdfast/xen/spaces"
-	"holdfast/xen/tunnel"
-	"holdfast/xen/xlcfg"
+	"holdfast/xen/hypervisor/xlcfg"
+	"holdfast/xen/network/detour"
+	"holdfast/xen/network/overhear"
+	"holdfast/xen/network/tunnel"
+	"holdfast/xen/testbed/spaces"
 )
 
 func TestDisconnectedBridgeDoesNotForward(t *testing.T) {

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"strconv"
 
+	"holdfast/xen/dom0/xenstore"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/xenstore"
 )
 
 // DiskProperties reads what the block backends published when the guest connected. The device below may have changed its cache mode since.

@@ -7,8 +7,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"holdfast/xen/dom0/xenstore"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/xenstore"
 )
 
 // storedKeys is a xenstore with fixed content.

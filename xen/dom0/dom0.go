@@ -16,16 +16,16 @@ import (
 	"time"
 
 	"holdfast/engine/model"
-	"holdfast/xen/detour"
-	"holdfast/xen/devicemodel"
-	"holdfast/xen/hypercall"
+	"holdfast/xen/dom0/devicemodel"
+	"holdfast/xen/dom0/gueststate/transparent"
+	"holdfast/xen/dom0/hypercall"
+	"holdfast/xen/dom0/toolstack"
+	"holdfast/xen/dom0/xenstore"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/internal/gueststate/transparent"
-	"holdfast/xen/overhear"
-	"holdfast/xen/toolstack"
-	"holdfast/xen/tunnel"
-	"holdfast/xen/xenstore"
-	"holdfast/xen/xlcfg"
+	"holdfast/xen/hypervisor/xlcfg"
+	"holdfast/xen/network/detour"
+	"holdfast/xen/network/overhear"
+	"holdfast/xen/network/tunnel"
 )
 
 // Dom0 is this host's Xen.

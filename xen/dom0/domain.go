@@ -8,12 +8,12 @@ import (
 	"time"
 
 	"holdfast/engine/model"
-	"holdfast/xen/capture"
-	"holdfast/xen/hypercall"
+	"holdfast/xen/dom0/capture"
+	"holdfast/xen/dom0/hypercall"
+	"holdfast/xen/dom0/twin"
+	"holdfast/xen/dom0/xenstore"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/plug"
-	"holdfast/xen/twin"
-	"holdfast/xen/xenstore"
+	"holdfast/xen/network/plug"
 )
 
 // domain is one of this host's.

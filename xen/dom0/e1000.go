@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/xlcfg"
+	"holdfast/xen/hypervisor/xlcfg"
 )
 
 // qemuLogs is where libxl begins a new log whenever it starts a device model.

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/xlcfg"
+	"holdfast/xen/hypervisor/xlcfg"
 )
 
 func TestQEMUWithoutTheLeanE1000IsRecognized(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"holdfast/xen/devicemodel"
+	"holdfast/xen/dom0/devicemodel"
 	"holdfast/xen/hypervisor"
 )
 

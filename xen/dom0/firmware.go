@@ -9,7 +9,7 @@ import (
 	"strings"
 	"sync"
 
-	"holdfast/xen/xlcfg"
+	"holdfast/xen/hypervisor/xlcfg"
 )
 
 // packagedFirmware belongs to the package holdfast-firmware, which links the toolstack's path to it.

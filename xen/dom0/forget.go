@@ -4,7 +4,7 @@ import (
 	"errors"
 	"strings"
 
-	"holdfast/xen/xenstore"
+	"holdfast/xen/dom0/xenstore"
 )
 
 // forget drops what is remembered of a domain that was destroyed, unless another one has its name by now. Otherwise the next daemon would take a guest that

@@ -9,11 +9,11 @@ import (
 	"strconv"
 	"strings"
 
-	"holdfast/xen/detour"
+	"holdfast/xen/dom0/xenstore"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/netdev"
-	"holdfast/xen/xenstore"
-	"holdfast/xen/xlcfg"
+	"holdfast/xen/hypervisor/xlcfg"
+	"holdfast/xen/network/detour"
+	"holdfast/xen/network/netdev"
 )
 
 // devices is where libxl keeps its own record of a domain's devices. Unlike the frontends' folders, the guest cannot write to it.

@@ -7,9 +7,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"holdfast/xen/dom0/xenstore"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/xenstore"
-	"holdfast/xen/xlcfg"
+	"holdfast/xen/hypervisor/xlcfg"
 )
 
 // nodes is a xenstore with fixed content.

@@ -13,7 +13,7 @@ import (
 	"sync"
 
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/xlcfg"
+	"holdfast/xen/hypervisor/xlcfg"
 )
 
 // The toolstack's own places.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/toolstack"
+	"holdfast/xen/dom0/toolstack"
 )
 
 // said is a part of what "xl info" prints.

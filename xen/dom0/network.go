@@ -10,11 +10,11 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	"holdfast/xen/detour"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/internal/vlan"
-	"holdfast/xen/netdev"
-	"holdfast/xen/xlcfg"
+	"holdfast/xen/hypervisor/xlcfg"
+	"holdfast/xen/network/detour"
+	"holdfast/xen/network/netdev"
+	"holdfast/xen/network/vlan"
 )
 
 // networkDevices is the folder with the host's network devices.

@@ -8,8 +8,8 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/internal/base/openvswitch"
-	"holdfast/xen/xlcfg"
+	"holdfast/xen/hypervisor/xlcfg"
+	"holdfast/xen/network/openvswitch"
 )
 
 // screenSwitch returns what is wrong with the bridge of a NIC on Open vSwitch, as a phrase that follows the NIC's name.

@@ -7,10 +7,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/detour"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/internal/testbed/ovstest"
-	"holdfast/xen/xlcfg"
+	"holdfast/xen/hypervisor/xlcfg"
+	"holdfast/xen/network/detour"
+	"holdfast/xen/testbed/ovstest"
 )
 
 func TestScreenOnOpenVSwitch(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"holdfast/xen/xenstore"
+	"holdfast/xen/dom0/xenstore"
 )
 
 // SetGenerationID implements capability.GenerationIDSetter. The toolstack writes the node for a guest with ms_vm_genid, and hvmloader

@@ -7,8 +7,8 @@ import (
 	"sync"
 
 	"holdfast/engine/model"
-	"holdfast/xen/detour"
 	"holdfast/xen/hypervisor"
+	"holdfast/xen/network/detour"
 )
 
 // watchLinks goes on with what an earlier daemon has seen since the host booted.

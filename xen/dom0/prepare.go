@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/xlcfg"
+	"holdfast/xen/hypervisor/xlcfg"
 )
 
 // Prepare looks for what a guest's configuration names, and loads what its plugs are made of.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/xlcfg"
+	"holdfast/xen/hypervisor/xlcfg"
 )
 
 func TestLacks(t *testing.T) {

@@ -4,10 +4,10 @@ import (
 	"net"
 
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/internal/base/capability"
-	"holdfast/xen/internal/base/netprobe"
-	"holdfast/xen/internal/base/probewire"
-	"holdfast/xen/xlcfg"
+	"holdfast/xen/hypervisor/capability"
+	"holdfast/xen/hypervisor/xlcfg"
+	"holdfast/xen/network/netprobe"
+	"holdfast/xen/network/probewire"
 )
 
 var (

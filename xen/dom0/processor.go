@@ -4,7 +4,7 @@ import (
 	"strconv"
 
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/internal/base/featureset"
+	"holdfast/xen/hypervisor/featureset"
 )
 
 // describeProcessor adds what guests see of the host's processor. mhz is cpu_mhz of "xl info".

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"holdfast/xen/devicemodel"
-	"holdfast/xen/xlcfg"
+	"holdfast/xen/dom0/devicemodel"
+	"holdfast/xen/hypervisor/xlcfg"
 )
 
 // qemuOptions is a setting that the toolstack uses for HVM guests only. Of two equal settings it takes the last one.

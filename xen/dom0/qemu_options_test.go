@@ -5,8 +5,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/devicemodel"
-	"holdfast/xen/xlcfg"
+	"holdfast/xen/dom0/devicemodel"
+	"holdfast/xen/hypervisor/xlcfg"
 )
 
 func TestOnlyTheHostsQEMUGetsMonitors(t *testing.T) {

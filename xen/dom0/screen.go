@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/netdev"
-	"holdfast/xen/xlcfg"
+	"holdfast/xen/hypervisor/xlcfg"
+	"holdfast/xen/network/netdev"
 )
 
 // Screen implements hypervisor.Screener.

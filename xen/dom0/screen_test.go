@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/vishvananda/netlink"
 
-	"holdfast/xen/spaces"
-	"holdfast/xen/xlcfg"
+	"holdfast/xen/hypervisor/xlcfg"
+	"holdfast/xen/testbed/spaces"
 )
 
 func TestScreenNIC(t *testing.T) {

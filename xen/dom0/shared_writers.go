@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"holdfast/xen/hypercall"
+	"holdfast/xen/dom0/hypercall"
 	"holdfast/xen/hypervisor"
 )
 

@@ -6,7 +6,7 @@ import (
 	"syscall"
 	"time"
 
-	"holdfast/xen/xenstore"
+	"holdfast/xen/dom0/xenstore"
 )
 
 // xlCheckInterval is how long it counts that xl has worked. Starting it costs far more than a request to xenstore.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/xenstore"
+	"holdfast/xen/dom0/xenstore"
 )
 
 func hungStore() *xenstore.Store {

@@ -5,7 +5,7 @@ import (
 	"strconv"
 
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/state"
+	"holdfast/xen/hypervisor/state"
 )
 
 // Traits asks the hypervisor and xenstore what the domain is.

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 
-	"holdfast/xen/devicemodel"
-	"holdfast/xen/hypercall"
-	"holdfast/xen/xlcfg"
+	"holdfast/xen/dom0/devicemodel"
+	"holdfast/xen/dom0/hypercall"
+	"holdfast/xen/hypervisor/xlcfg"
 )
 
 // twinConfig returns the configuration of the second copy of a guest. It is the guest's own, with what makes a device model wait for a

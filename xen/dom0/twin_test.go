@@ -5,7 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/xlcfg"
+	"holdfast/xen/hypervisor/xlcfg"
 )
 
 func TestTwinConfig(t *testing.T) {

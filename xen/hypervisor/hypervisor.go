@@ -11,7 +11,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/disk/layout"
-	"holdfast/xen/state"
+	"holdfast/xen/hypervisor/state"
 )
 
 var (

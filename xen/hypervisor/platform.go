@@ -1,6 +1,6 @@
 package hypervisor
 
-import "holdfast/xen/state"
+import "holdfast/xen/hypervisor/state"
 
 // Configurable is a Twin that takes a guest's platform ahead of a failover, so that a host that cannot offer it is found out in time.
 type Configurable interface {

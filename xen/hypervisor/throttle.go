@@ -3,7 +3,7 @@ package hypervisor
 import (
 	"time"
 
-	"holdfast/xen/state"
+	"holdfast/xen/hypervisor/state"
 )
 
 // Throttler is a Source whose checkpoints can be kept small. Dirty, Pause and Unpause may be called from a second goroutine, beside the Source's own.

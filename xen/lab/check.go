@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"holdfast/xen/lab/agent"
-	"holdfast/xen/lab/workload"
+	"holdfast/xen/qualify/workload"
 )
 
 // ErrWrong is returned when the lab's hosts compute wrongly: what is observed in such a lab proves nothing.

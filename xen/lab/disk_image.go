@@ -8,9 +8,9 @@ import (
 	"path/filepath"
 	"strings"
 
-	"holdfast/xen/devicemodel"
+	"holdfast/xen/dom0/devicemodel"
+	"holdfast/xen/hypervisor/xlcfg"
 	"holdfast/xen/lab/agent"
-	"holdfast/xen/xlcfg"
 )
 
 // ImageBootDir is the folder in dom0 with the kernel and the initramfs of a guest that has an Image.

@@ -68,7 +68,7 @@
 // # Tests of checkpoints
 //
 // The tests of transparent checkpoints and of AVX run an unmodified Debian kernel with the load of package probe. A test that fails
-// saves the logs of the daemons, Xen, dom0 and the guest below out/lab. xen/internal/testbed/README.md lists the variables that they read.
+// saves the logs of the daemons, Xen, dom0 and the guest below out/lab. xen/testbed/README.md lists the variables that they read.
 //
 // Under full load, Linux 6.1 usually logs a timing warning here. "hrtimer: interrupt took" means that three timer interrupts in a row
 // overran the next timer, which the lab's dom0s log too. "Long readout interval" comes from a busy computer. The TSC is marked unstable

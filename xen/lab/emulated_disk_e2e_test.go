@@ -19,8 +19,8 @@ import (
 	"holdfast/xen/lab/agent"
 	"holdfast/xen/lab/image"
 	"holdfast/xen/lab/machine"
-	"holdfast/xen/lab/service"
-	"holdfast/xen/lab/workload"
+	"holdfast/xen/qualify/service"
+	"holdfast/xen/qualify/workload"
 )
 
 // emulatedPool has hosts with the Xen and QEMU of the installation image, and a guest like Windows without PV drivers. That writes

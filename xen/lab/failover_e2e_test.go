@@ -26,7 +26,7 @@ func hostFiles(t *testing.T) string {
 		out, err := cmd.CombinedOutput()
 		require.NoError(t, err, string(out))
 	}
-	unit, err := os.ReadFile("../package/holdfastd.service")
+	unit, err := os.ReadFile("../machine/package/holdfastd.service")
 	require.NoError(t, err)
 	place := filepath.Join(dir, "usr/lib/systemd/system")
 	require.NoError(t, os.MkdirAll(place, 0o755))

@@ -12,7 +12,7 @@ import (
 
 	"holdfast/xen/lab/agent"
 	"holdfast/xen/lab/image"
-	"holdfast/xen/lab/service"
+	"holdfast/xen/qualify/service"
 )
 
 // Kind is how a guest is virtualised.
@@ -36,7 +36,7 @@ type Service string
 
 // The services of guests. All but the registers need a disk.
 const (
-	Registers Service = "registers" // the lab's own: package xen/lab/service
+	Registers Service = "registers" // the lab's own: package xen/qualify/service
 	Redis     Service = "redis"     // with appendfsync always
 	Postgres  Service = "postgres"  // PostgreSQL with fsync and synchronous_commit on
 )

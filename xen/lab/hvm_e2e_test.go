@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"holdfast/xen/lab"
-	"holdfast/xen/lab/workload"
+	"holdfast/xen/qualify/workload"
 )
 
 // TestBootHVM: a guest that uses no interface of Xen boots from its own disk, and serves. It keeps what it answered

@@ -12,10 +12,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"holdfast/xen/hypervisor/xlcfg"
 	"holdfast/xen/lab"
-	"holdfast/xen/lab/service"
-	"holdfast/xen/lab/workload"
-	"holdfast/xen/xlcfg"
+	"holdfast/xen/qualify/service"
+	"holdfast/xen/qualify/workload"
 )
 
 // exportRegisters has xva-img write the XVA of a guest whose register 0 has the value 4711, and returns its path.

@@ -13,8 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"holdfast/xen/lab/agent"
+	"holdfast/xen/lab/fakeqemu"
 	"holdfast/xen/lab/image"
-	"holdfast/xen/lab/internal/fakeqemu"
 	"holdfast/xen/lab/lock"
 	"holdfast/xen/lab/machine"
 )

@@ -36,7 +36,7 @@ func TestOutputLease(t *testing.T) {
 		return out
 	}
 	files := hostFilesWithOpenVSwitch(t)
-	compile := exec.Command("go", "test", "-c", "-trimpath", "-ldflags=-s -w", "-o", filepath.Join(files, "plug.test"), "../plug")
+	compile := exec.Command("go", "test", "-c", "-trimpath", "-ldflags=-s -w", "-o", filepath.Join(files, "plug.test"), "../network/plug")
 	compile.Env = append(os.Environ(), "CGO_ENABLED=0")
 	out, err := compile.CombinedOutput()
 	require.NoError(t, err, string(out))

@@ -10,8 +10,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/internal/testbed/probe"
 	"holdfast/xen/lab"
+	"holdfast/xen/qualify/probe"
 )
 
 // TestLiveMigration moves a guest at level ha between the hosts, and logs its pauses beside those of an equal guest under xl migrate.

@@ -15,9 +15,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"holdfast/reports/check"
-	"holdfast/xen/internal/testbed/probe"
 	"holdfast/xen/lab"
-	"holdfast/xen/lab/workload"
+	"holdfast/xen/qualify/probe"
+	"holdfast/xen/qualify/workload"
 )
 
 // probeLoad holds all connections with the guest. Each is opened once, and must last through every failover.

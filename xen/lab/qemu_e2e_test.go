@@ -9,8 +9,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"holdfast/xen/hypervisor/xlcfg"
 	"holdfast/xen/lab/agent"
-	"holdfast/xen/xlcfg"
 )
 
 const xenQEMU = "/usr/libexec/xen-qemu-system-i386"

@@ -19,7 +19,7 @@ import (
 	"holdfast/xen/lab"
 	"holdfast/xen/lab/agent"
 	"holdfast/xen/lab/image"
-	"holdfast/xen/lab/workload"
+	"holdfast/xen/qualify/workload"
 )
 
 // The probe guest is as small as it can be, because emulated hosts copy memory slowly.

@@ -17,7 +17,7 @@ import (
 	"holdfast/xen/lab"
 	"holdfast/xen/lab/agent"
 	"holdfast/xen/lab/image"
-	"holdfast/xen/lab/workload"
+	"holdfast/xen/qualify/workload"
 )
 
 // TestBootSiteLoss: PostgreSQL is under load when both hosts of its site lose their power. It is started from its recovery copy on

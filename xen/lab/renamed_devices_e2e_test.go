@@ -15,7 +15,7 @@ import (
 
 	"holdfast/xen/lab"
 	"holdfast/xen/lab/image"
-	"holdfast/xen/lab/workload"
+	"holdfast/xen/qualify/workload"
 )
 
 // TestRenamedDevicesOnStockHosts upgrades a released pool under load. Then the guest's volume and an unrelated one swap their names across

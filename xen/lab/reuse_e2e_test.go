@@ -8,8 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"holdfast/xen/hypervisor/xlcfg"
 	"holdfast/xen/lab"
-	"holdfast/xen/xlcfg"
 )
 
 // desktopGuest is the configuration of an HVM guest with PV drivers, a CD drive, and the devices of holdfast create.

@@ -17,9 +17,9 @@ import (
 	"github.com/chromedp/chromedp/kb"
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/internal/base/relay"
-	"holdfast/xen/internal/testbed/tools"
+	"holdfast/xen/base/relay"
 	"holdfast/xen/lab"
+	"holdfast/xen/testbed/tools"
 )
 
 // What the screen of Memtest86+ shows, as conditions for browserTab.until. Its menu is a black window on blue.

@@ -12,10 +12,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"holdfast/reports/check"
-	"holdfast/xen/internal/testbed/probe"
 	"holdfast/xen/lab"
 	"holdfast/xen/lab/machine"
-	"holdfast/xen/lab/workload"
+	"holdfast/xen/qualify/probe"
+	"holdfast/xen/qualify/workload"
 )
 
 // TestFailoverDuringTransfers fails the primary while a download, an upload and the clients of the registers are at work. No client gets

@@ -13,11 +13,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/devicemodel"
+	"holdfast/xen/dom0/devicemodel"
+	"holdfast/xen/hypervisor/xlcfg"
 	"holdfast/xen/lab"
 	"holdfast/xen/lab/agent"
 	"holdfast/xen/lab/image"
-	"holdfast/xen/xlcfg"
 )
 
 // twinLab is a lab for the tests of what a twin must have of its guest.
@@ -97,7 +97,7 @@ func (l twinLab) failOver(name string, whileProtected func()) {
 
 func (l twinLab) pushTwincheck() {
 	program := filepath.Join(l.TempDir(), "twincheck")
-	cmd := exec.Command("go", "build", "-trimpath", "-ldflags=-s -w", "-o", program, "./internal/twincheck")
+	cmd := exec.Command("go", "build", "-trimpath", "-ldflags=-s -w", "-o", program, "./twincheck")
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 	out, err := cmd.CombinedOutput()
 	require.NoError(l, err, string(out))

@@ -35,8 +35,8 @@ import (
 	"holdfast/xen/api/holdfast/v1/holdfastv1connect"
 	"holdfast/xen/lab"
 	"holdfast/xen/lab/agent"
-	"holdfast/xen/lab/internal/poolsetup"
-	"holdfast/xen/lab/workload"
+	"holdfast/xen/lab/poolsetup"
+	"holdfast/xen/qualify/workload"
 )
 
 // TestUpgradeOnStockHosts takes a pool of the released version to today's, under load, and then uses the operators' tools on it.

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/internal/testbed/probe"
+	"holdfast/xen/qualify/probe"
 )
 
 // TestWindowsClocks: Hyper-V's reference time loses a pause, its synthetic timer stops, and level ft is refused. With the line that

@@ -12,8 +12,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"holdfast/xen/hypervisor/xlcfg"
 	"holdfast/xen/lab"
-	"holdfast/xen/xlcfg"
 )
 
 // TestBootXLConfigurations: Holdfast reads configurations as a real xl does, and protects a guest whose NIC is renamed and in a VLAN.

@@ -8,7 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"holdfast/xen/link"
+	"holdfast/xen/member/link"
 )
 
 // cloneFile marks a machine that was refused as a clone of a live member. It holds the link.Refusal, in JSON.

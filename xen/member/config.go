@@ -20,7 +20,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/reports/textfile"
-	"holdfast/xen/internal/base/tomlerror"
+	"holdfast/xen/base/tomlerror"
 )
 
 // ErrConfig is wrapped when a configuration file cannot be used. The text says where and why.

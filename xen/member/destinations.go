@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"holdfast/xen/internal/base/setting"
+	"holdfast/xen/member/setting"
 )
 
 // Destinations are the places to which this host sends scheduled backups, by the names that the setting backup-to uses.

@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"holdfast/engine/model"
-	"holdfast/xen/internal/base/atomicfile"
-	"holdfast/xen/journal"
-	"holdfast/xen/link"
+	"holdfast/xen/base/atomicfile"
+	"holdfast/xen/member/journal"
+	"holdfast/xen/member/link"
 )
 
 var (

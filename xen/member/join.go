@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"holdfast/engine/model"
-	"holdfast/xen/link"
+	"holdfast/xen/member/link"
 )
 
 // Request is what a machine says that wants to join.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/link"
+	"holdfast/xen/member/link"
 )
 
 // TestLargeRequest: whoever has no invitation cannot make a member keep more than a little of what he says.

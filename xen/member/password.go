@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"holdfast/xen/internal/base/password"
+	"holdfast/xen/base/password"
 )
 
 // CheckPassword returns why a text cannot be the set-up password of a machine, or nil.

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"holdfast/xen/link"
+	"holdfast/xen/member/link"
 )
 
 // ErrToken is wrapped when a token cannot be used.

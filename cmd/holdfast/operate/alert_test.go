@@ -21,7 +21,7 @@ import (
 
 	"holdfast/xen/api"
 	"holdfast/xen/api/holdfast/v1/holdfastv1connect"
-	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/testbed/daemontest"
 )
 
 func TestNotificationCommands(t *testing.T) { daemontest.Virtual(t, testNotificationCommands) }

@@ -11,9 +11,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"holdfast/cmd/holdfast/internal/vmsource/exporttest"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/convert/exporttest"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // BenchmarkBackup runs the program against a daemon until the backup of a running VM is durable, and qemu-img convert on the same

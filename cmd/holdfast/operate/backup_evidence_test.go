@@ -16,8 +16,8 @@ import (
 
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/member"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // backupToDos returns the codes of a member's to-dos about the backups of a VM.
@@ -209,7 +209,7 @@ func TestPruneNeedsEvidenceAndReportsFailure(t *testing.T) {
 }
 
 func TestDamagedFileDoesNotReplaceABackup(t *testing.T) {
-	data, err := os.ReadFile("../../../xen/internal/archive/testdata/version1.tar")
+	data, err := os.ReadFile("../../../xen/disk/archive/testdata/version1.tar")
 	require.NoError(t, err)
 	path := filepath.Join(t.TempDir(), "db.tar")
 	require.NoError(t, os.WriteFile(path, data, 0o600))

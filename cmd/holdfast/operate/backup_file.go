@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/xen/api"
-	"holdfast/xen/xlcfg"
+	"holdfast/xen/hypervisor/xlcfg"
 )
 
 // backupFile is the file that a backup or a support bundle is written to. It gets its name only when it is complete and durable. Until then it has none,

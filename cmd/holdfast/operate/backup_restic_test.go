@@ -14,8 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/member"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // resticRecipe sets up a repository as docs/backup.md says. Only the paths differ. shell runs a script in folder, with restic's

@@ -13,8 +13,8 @@ import (
 
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/member"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // startWithDestinations returns a pool whose hosts have some destinations for backups.

@@ -5,8 +5,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/member"
+	"holdfast/xen/testbed/daemontest"
 )
 
 func TestViewersSeeNoPasswordOfABackupScript(t *testing.T) {

@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
-	"holdfast/xen/xlcfg"
+	"holdfast/xen/hypervisor/xlcfg"
+	"holdfast/xen/testbed/daemontest"
 )
 
 func requireCloneHas(t *testing.T, m *daemontest.Member, vm, letter string) {

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/testbed/daemontest"
 )
 
 func TestRefusalsNameTheirSubjectAndTheMistake(t *testing.T) {

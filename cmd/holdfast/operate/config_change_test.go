@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
-	"holdfast/xen/xlcfg"
+	"holdfast/xen/hypervisor/xlcfg"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // TestEditedConfiguration: protect refuses a changed file, and the steps that it names apply the change and keep the data.

@@ -7,8 +7,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/hypervisor"
+	"holdfast/xen/testbed/daemontest"
 )
 
 func TestGrantTableGrowsWithTheDevices(t *testing.T) {

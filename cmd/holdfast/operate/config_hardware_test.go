@@ -8,8 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/hypervisor"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // editedConfig saves the configuration of db with one text replaced by another.

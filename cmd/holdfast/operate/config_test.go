@@ -17,10 +17,10 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/hypervisor"
-	inmemory "holdfast/xen/hypervisor/memory"
-	"holdfast/xen/xlcfg"
+	"holdfast/xen/hypervisor/xlcfg"
+	"holdfast/xen/testbed/daemontest"
+	inmemory "holdfast/xen/testbed/memory"
 )
 
 // createdMiB returns the memory of the newest domain of db that a host has created.

@@ -15,8 +15,8 @@ import (
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/hypervisor"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // createOnBothHosts gives a and b the command to create db at the same moment, and returns the hosts that were refused.

@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
-	guests "holdfast/xen/hypervisor/memory"
+	"holdfast/xen/testbed/daemontest"
+	guests "holdfast/xen/testbed/memory"
 )
 
 // guestWithAgent returns a pool whose guest db runs an agent that all members know of.

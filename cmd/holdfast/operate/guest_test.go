@@ -14,9 +14,9 @@ import (
 
 	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/nbd/nbdtest"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // The disk of the guest db in these tests has diskBlocks blocks, each filled with one letter.

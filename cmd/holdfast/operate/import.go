@@ -14,10 +14,10 @@ import (
 	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
-	"holdfast/cmd/holdfast/internal/vmsource"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/xlcfg"
+	"holdfast/xen/convert"
+	"holdfast/xen/hypervisor/xlcfg"
 )
 
 // importFlags are the choices that replace or complete what an export says.

@@ -13,8 +13,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"holdfast/cmd/holdfast/internal/vmsource/exporttest"
-	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/convert/exporttest"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // writeBenchmarkDisk writes disk.raw, and passes each MiB of data to chunk. A third of it is holes, and its data compresses to about half.

@@ -15,10 +15,10 @@ import (
 	"connectrpc.com/connect"
 	"github.com/stretchr/testify/require"
 
-	"holdfast/cmd/holdfast/internal/vmsource"
-	"holdfast/cmd/holdfast/internal/vmsource/exporttest"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/convert"
+	"holdfast/xen/convert/exporttest"
+	"holdfast/xen/testbed/daemontest"
 )
 
 func saveXVA(t testing.TB, members ...exporttest.Member) string {

@@ -10,9 +10,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"holdfast/cmd/holdfast/internal/vmsource/exporttest"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/convert/exporttest"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // These tests are about what operators type: sizes, times, levels, names and edits of a configuration.

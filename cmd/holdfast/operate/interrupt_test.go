@@ -14,7 +14,7 @@ import (
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/api/holdfast/v1/holdfastv1connect"
-	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/testbed/daemontest"
 )
 
 func TestCtrlCEndsAPrompt(t *testing.T) {

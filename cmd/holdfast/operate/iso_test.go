@@ -18,8 +18,8 @@ import (
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	rpc "holdfast/xen/api/holdfast/v1/holdfastv1connect"
-	"holdfast/xen/daemon/daemontest"
-	inmemory "holdfast/xen/hypervisor/memory"
+	"holdfast/xen/testbed/daemontest"
+	inmemory "holdfast/xen/testbed/memory"
 )
 
 // saveISO writes an image with about so many bytes after its head.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // The daemon that was given keep-copy restarts after it has switched the VM on, and before it has started it.

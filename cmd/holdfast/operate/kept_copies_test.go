@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // The recovery host is out of reach while something happens to web, a VM without a recovery copy. Then the site loses its power, and

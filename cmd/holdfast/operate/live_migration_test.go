@@ -11,8 +11,8 @@ import (
 
 	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
-	guests "holdfast/xen/hypervisor/memory"
+	"holdfast/xen/testbed/daemontest"
+	guests "holdfast/xen/testbed/memory"
 )
 
 // growsMemory keeps a guest from migrating live.

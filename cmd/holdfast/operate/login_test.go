@@ -18,7 +18,7 @@ import (
 
 	"holdfast/xen/api"
 	"holdfast/xen/daemon"
-	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // workstation is a machine that is no member.

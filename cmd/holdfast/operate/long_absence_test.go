@@ -8,7 +8,7 @@ import (
 
 	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // outliveHistory boots db on a until its copies have begun more branches than a record holds. Each boot begins two.

@@ -11,10 +11,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"holdfast/cmd/holdfast/internal/vmsource"
-	"holdfast/cmd/holdfast/internal/vmsource/exporttest"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/convert"
+	"holdfast/xen/convert/exporttest"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // agrees runs a command after its dry run, demands that both end with one exit code, and returns all that the command printed.

@@ -10,9 +10,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/disk/device"
 	"holdfast/xen/disk/marks"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // imageOf returns a machine that has what a host's system disk has now, with its log and its copies.

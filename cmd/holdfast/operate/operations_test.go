@@ -16,7 +16,7 @@ import (
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	rpc "holdfast/xen/api/holdfast/v1/holdfastv1connect"
-	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/testbed/daemontest"
 )
 
 func operationsOn(t *testing.T, m *daemontest.Member) []*v1.Operation {

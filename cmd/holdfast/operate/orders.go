@@ -14,7 +14,7 @@ import (
 	"holdfast/reports/textfile"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/xlcfg"
+	"holdfast/xen/hypervisor/xlcfg"
 )
 
 func startCommand(t Terminal) *cobra.Command {

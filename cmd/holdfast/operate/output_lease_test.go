@@ -9,7 +9,7 @@ import (
 
 	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/testbed/daemontest"
 )
 
 func TestOutputLeaseFollowsTheSettingAndTheGuest(t *testing.T) {

@@ -18,7 +18,7 @@ import (
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/api/holdfast/v1/holdfastv1connect"
-	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/testbed/daemontest"
 )
 
 func pipePassword(t *testing.T, m *daemontest.Member, input string, args ...string) (string, error) {

@@ -16,8 +16,8 @@ import (
 
 	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/member"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // holdfast runs one command as main does.

@@ -16,8 +16,8 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
-	inmemory "holdfast/xen/hypervisor/memory"
+	"holdfast/xen/testbed/daemontest"
+	inmemory "holdfast/xen/testbed/memory"
 )
 
 // site is a pool whose hosts can power themselves off. a runs db (ft, first in the start order) and web (ha, no order), and b runs

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/testbed/daemontest"
 )
 
 func TestProtectSharedWarnsFirst(t *testing.T) {

@@ -17,9 +17,9 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/encoding/protojson"
 
-	"holdfast/cmd/holdfast/internal/vmsource"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/xlcfg"
+	"holdfast/xen/convert"
+	"holdfast/xen/hypervisor/xlcfg"
 )
 
 // The daemon runs read-export for an import from the console. It gives up root's rights before it opens a file. With --disks N, it also

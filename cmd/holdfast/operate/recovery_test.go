@@ -12,9 +12,9 @@ import (
 
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/hypervisor"
-	inmemory "holdfast/xen/hypervisor/memory"
+	"holdfast/xen/testbed/daemontest"
+	inmemory "holdfast/xen/testbed/memory"
 )
 
 // twoSites is a diskGuest with a NIC on xenbr0, and the host c at another site.

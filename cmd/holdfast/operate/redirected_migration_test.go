@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
-	guests "holdfast/xen/hypervisor/memory"
+	"holdfast/xen/testbed/daemontest"
+	guests "holdfast/xen/testbed/memory"
 )
 
 // disklessGuest is db at level ha on a, whose disk there has failed.

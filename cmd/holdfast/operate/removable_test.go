@@ -7,8 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/member"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // TestRemovable: the package is not taken from a host that has copies of VMs, nor from one that does not say whether it has.

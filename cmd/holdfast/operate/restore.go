@@ -14,9 +14,9 @@ import (
 	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
-	"holdfast/cmd/holdfast/internal/vmsource"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/convert"
 )
 
 // restoring is a restore command.

@@ -13,8 +13,8 @@ import (
 
 	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/disk/device"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // What backedUpGuest's backup has, and what the guest wrote after it.

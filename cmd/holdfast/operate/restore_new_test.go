@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"holdfast/xen/api"
-	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/testbed/daemontest"
 )
 
 func TestBackupBecomesANewVM(t *testing.T) { daemontest.Virtual(t, testBackupBecomesANewVM) }

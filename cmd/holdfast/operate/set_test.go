@@ -14,8 +14,8 @@ import (
 
 	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
-	inmemory "holdfast/xen/hypervisor/memory"
+	"holdfast/xen/testbed/daemontest"
+	inmemory "holdfast/xen/testbed/memory"
 )
 
 func TestLatencyTarget(t *testing.T) { daemontest.Virtual(t, testLatencyTarget) }

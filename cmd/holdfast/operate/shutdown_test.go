@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
-	guests "holdfast/xen/hypervisor/memory"
+	"holdfast/xen/testbed/daemontest"
+	guests "holdfast/xen/testbed/memory"
 )
 
 // TestStopWaitsForTheGuest: whichever member is asked, stop returns when the guest is off, and not before.

@@ -15,10 +15,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"holdfast/cmd/internal/storage/storagetest"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/disk/device"
+	"holdfast/xen/machine/storage/storagetest"
+	"holdfast/xen/testbed/daemontest"
 )
 
 var revertToA = []string{"snapshot", "revert", "db", "A", "--confirm", "db"}

@@ -14,10 +14,10 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
-	"holdfast/cmd/internal/storage/storagetest"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/disk/device"
+	"holdfast/xen/machine/storage/storagetest"
+	"holdfast/xen/testbed/daemontest"
 )
 
 const smallDiskMiB = 16

@@ -6,8 +6,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/hypervisor"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // TestDaemonsEndAtAnyMoment: whatever a daemon is just doing when it is told to end, its guest runs on. The next life finds it with all that it

@@ -28,8 +28,8 @@ import (
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/api/holdfast/v1/holdfastv1connect"
-	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/member"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // unpackBundle returns the files of a bundle by their names below its folder.

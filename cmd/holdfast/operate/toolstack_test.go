@@ -7,8 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
-	inmemory "holdfast/xen/hypervisor/memory"
+	"holdfast/xen/testbed/daemontest"
+	inmemory "holdfast/xen/testbed/memory"
 )
 
 func hangToolstack(m *daemontest.Member) {

@@ -13,7 +13,7 @@ import (
 
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/testbed/daemontest"
 )
 
 // managedPool has members with helpers. a runs db at level ft, and b runs mail at level ha.

@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon/daemontest"
-	guests "holdfast/xen/hypervisor/memory"
+	"holdfast/xen/testbed/daemontest"
+	guests "holdfast/xen/testbed/memory"
 )
 
 // runningGuest waits until a VM is redundant, and returns its guest.

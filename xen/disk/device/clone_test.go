@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
-	"holdfast/xen/internal/testbed/tools"
+	"holdfast/xen/testbed/tools"
 )
 
 func TestClone(t *testing.T) {

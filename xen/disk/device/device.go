@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"holdfast/xen/internal/base/aio"
+	"holdfast/xen/base/aio"
 )
 
 // Device keeps bytes. Its methods may be called from several goroutines; what two of them write to the same place at once is theirs to order.

@@ -17,8 +17,8 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	"holdfast/xen/buffer"
-	"holdfast/xen/internal/base/nonblock"
+	"holdfast/xen/base/buffer"
+	"holdfast/xen/base/nonblock"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"holdfast/xen/internal/base/nonblock"
+	"holdfast/xen/base/nonblock"
 )
 
 // Reply answers the request, and never waits. A read without an error is answered with its data, in parts that nobody changes afterwards.

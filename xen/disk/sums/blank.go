@@ -9,8 +9,8 @@ import (
 	"maps"
 	"slices"
 
+	"holdfast/xen/base/iolock"
 	"holdfast/xen/disk/device"
-	"holdfast/xen/internal/base/iolock"
 )
 
 // Blank is the sum of a block of zeros.

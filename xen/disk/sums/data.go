@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"holdfast/xen/buffer"
+	"holdfast/xen/base/buffer"
 )
 
 // Data are bytes on their way to the copies of a disk. Their sums are made once, when they come from the guest, and both copies keep those. So what changes

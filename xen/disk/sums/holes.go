@@ -5,8 +5,8 @@ import (
 	"sync/atomic"
 
 	"holdfast/engine/model"
+	"holdfast/xen/base/iolock"
 	"holdfast/xen/disk/device"
-	"holdfast/xen/internal/base/iolock"
 )
 
 // Most of a large table is usually a hole in its file. Those pages are neither read nor kept in memory, and a write leaves them

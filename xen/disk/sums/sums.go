@@ -11,8 +11,8 @@ import (
 	"io/fs"
 	"slices"
 
+	"holdfast/xen/base/iolock"
 	"holdfast/xen/disk/device"
-	"holdfast/xen/internal/base/iolock"
 )
 
 // Block is the number of bytes that share a sum. The last block of a disk may be shorter.

@@ -1,6 +1,6 @@
 package certify
 
-import "holdfast/xen/internal/testbed/campaign"
+import "holdfast/xen/testbed/campaign"
 
 type (
 	// PlanRunner runs random plans of faults and operators' commands on real daemons, in virtual time.

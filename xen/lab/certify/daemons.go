@@ -2,7 +2,7 @@ package certify
 
 import (
 	"holdfast/scenarios"
-	"holdfast/xen/internal/testbed/backend"
+	"holdfast/xen/testbed/backend"
 )
 
 // Daemons returns the backend that needs no lab: real daemons in this process, with guests, disks and network in memory.

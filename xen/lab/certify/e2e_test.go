@@ -52,7 +52,7 @@ func hostFolder(t *testing.T) string {
 	dir := t.TempDir()
 	goBuild(t, "-ldflags=-s -w", "-o", filepath.Join(dir, "usr/sbin/holdfastd"), "../../../cmd/holdfastd")
 	goBuild(t, "-ldflags=-s -w", "-tags=nolab", "-o", filepath.Join(dir, "usr/bin/holdfast"), "../../../cmd/holdfast")
-	unit, err := os.ReadFile("../../package/holdfastd.service")
+	unit, err := os.ReadFile("../../machine/package/holdfastd.service")
 	require.NoError(t, err)
 	units := filepath.Join(dir, "usr/lib/systemd/system")
 	require.NoError(t, os.MkdirAll(units, 0o755))

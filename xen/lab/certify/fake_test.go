@@ -18,8 +18,8 @@ import (
 	"holdfast/scenarios/script"
 	"holdfast/xen/lab"
 	"holdfast/xen/lab/agent"
-	"holdfast/xen/lab/service"
 	"holdfast/xen/lab/wire"
+	"holdfast/xen/qualify/service"
 )
 
 // fakeLab is a lab of two hosts that are no machines: a guest is the real service in this process.

@@ -15,7 +15,7 @@ import (
 	"holdfast/xen/lab"
 	"holdfast/xen/lab/agent"
 	"holdfast/xen/lab/image"
-	"holdfast/xen/lab/internal/poolsetup"
+	"holdfast/xen/lab/poolsetup"
 	"holdfast/xen/member"
 )
 

@@ -6,7 +6,7 @@ import (
 	"holdfast/reports"
 	"holdfast/reports/check"
 	"holdfast/reports/history"
-	"holdfast/xen/lab/workload"
+	"holdfast/xen/qualify/workload"
 )
 
 // noPause is the script's time below which a pause is none: emulated hosts pause for that long by themselves.

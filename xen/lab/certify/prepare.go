@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"holdfast/scenarios/script"
-	"holdfast/xen/lab/workload"
+	"holdfast/xen/qualify/workload"
 )
 
 // prepare brings everything to where the script's clock starts: the VM is redundant, and its clients are served.

@@ -15,7 +15,7 @@ import (
 	"holdfast/reports/history"
 	"holdfast/scenarios/script"
 	"holdfast/xen/lab"
-	"holdfast/xen/lab/workload"
+	"holdfast/xen/qualify/workload"
 )
 
 // Options say how a script is run.

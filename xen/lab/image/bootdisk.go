@@ -11,8 +11,8 @@ import (
 	"path/filepath"
 	"strings"
 
+	"holdfast/xen/base/cpio"
 	"holdfast/xen/lab/agent"
-	"holdfast/xen/lab/image/cpio"
 )
 
 // BootDisk is the name of the disk from which HVM guests boot. Their firmware can start nothing else: a kernel that the

@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"holdfast/xen/lab/image/cpio"
+	"holdfast/xen/base/cpio"
 	"holdfast/xen/lab/lock"
 )
 

@@ -9,7 +9,7 @@ import (
 	"path"
 	"strings"
 
-	"holdfast/xen/lab/image/cpio"
+	"holdfast/xen/base/cpio"
 )
 
 // collector puts files of packages into a tree, together with all that they need to run.

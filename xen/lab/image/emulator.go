@@ -6,7 +6,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"holdfast/xen/lab/image/cpio"
+	"holdfast/xen/base/cpio"
 )
 
 // emulator is Debian's QEMU with all that it needs, the C library too: so it runs on any Linux.

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"holdfast/xen/lab/image/cpio"
+	"holdfast/xen/base/cpio"
 )
 
 // kernelSuites are the releases of Debian whose kernels a guest can boot, by number. Debian 14 is not released, so 14 stands for

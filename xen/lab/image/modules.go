@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"holdfast/xen/lab/image/cpio"
+	"holdfast/xen/base/cpio"
 )
 
 // modules are the loadable parts of one kernel, by name with - for _.

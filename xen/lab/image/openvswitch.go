@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"holdfast/xen/lab/image/cpio"
+	"holdfast/xen/base/cpio"
 )
 
 // openVSwitch is not part of dom0, because few tests need it and every host has its files in memory.

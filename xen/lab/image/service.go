@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"holdfast/xen/lab/image/cpio"
+	"holdfast/xen/base/cpio"
 )
 
 // ErrService is returned for a service that there is no image of.

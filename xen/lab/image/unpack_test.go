@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/lab/image/cpio"
+	"holdfast/xen/base/cpio"
 )
 
 func TestMerged(t *testing.T) {

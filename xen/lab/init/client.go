@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"time"
 
-	"holdfast/xen/lab/service"
+	"holdfast/xen/qualify/service"
 )
 
 // connectWait is how long the client tries to reach the service: the guest may still boot.

@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"time"
 
-	"holdfast/xen/hypercall"
+	"holdfast/xen/dom0/hypercall"
 )
 
 // runCrash ends a domain as the panic of its kernel would. The toolstack has no command for that.

@@ -4,9 +4,9 @@ import (
 	"errors"
 	"strconv"
 
-	"holdfast/xen/hypercall"
+	"holdfast/xen/dom0/hypercall"
+	"holdfast/xen/dom0/xenstore"
 	"holdfast/xen/lab/agent"
-	"holdfast/xen/xenstore"
 )
 
 // Domains implements agent.Host. It asks hypervisor and xenstore itself: to start the toolstack costs an emulated host a second of its only processor

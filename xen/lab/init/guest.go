@@ -10,10 +10,10 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"holdfast/xen/internal/testbed/fullsize"
-	"holdfast/xen/internal/testbed/probe"
 	"holdfast/xen/lab/agent"
-	"holdfast/xen/lab/service"
+	"holdfast/xen/qualify/probe"
+	"holdfast/xen/qualify/service"
+	"holdfast/xen/testbed/fullsize"
 )
 
 // How long a guest waits for its devices, before it goes on without.

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"time"
 
-	"holdfast/xen/hypercall"
+	"holdfast/xen/dom0/hypercall"
 )
 
 // pausePoll is how often a domain is looked at. Each look costs a busy emulated host a millisecond, and pauses there last for hundreds.

@@ -8,8 +8,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"holdfast/xen/internal/testbed/probe"
-	"holdfast/xen/lab/service"
+	"holdfast/xen/qualify/probe"
+	"holdfast/xen/qualify/service"
 )
 
 // endingFile exists once the guest shuts down. The first process starts the second one again, which must then leave the disk alone.

@@ -1,7 +1,7 @@
 // Command kerneltest runs a test program as root on the kernel of installed hosts, in QEMU and without Xen. It is for the tests of
 // network code, which are skipped where the kernel lacks WireGuard, sch_plug, bonds or VLAN filtering:
 //
-//	go test -exec "$PWD/bin/kerneltest" ./xen/plug
+//	go test -exec "$PWD/bin/kerneltest" ./xen/network/plug
 //
 // The program gets its arguments, its working directory, this machine's files and the variables that tests read. It has no network
 // card and no input, and what it writes to files is discarded. Its output and exit status become those of kerneltest, which exits

@@ -15,8 +15,8 @@ import (
 	"syscall"
 	"time"
 
+	"holdfast/xen/dom0/qmp"
 	"holdfast/xen/lab/agent"
-	"holdfast/xen/qmp"
 )
 
 // Phase is what a machine is doing.

@@ -16,7 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"holdfast/xen/lab/agent"
-	"holdfast/xen/lab/internal/fakeqemu"
+	"holdfast/xen/lab/fakeqemu"
 )
 
 func TestMain(m *testing.M) {

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"holdfast/xen/qmp"
+	"holdfast/xen/dom0/qmp"
 )
 
 // State is a saved machine that any host of any lab can continue.

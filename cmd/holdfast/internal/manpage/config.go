@@ -17,7 +17,7 @@ var (
 
 // configPage returns the Markdown of holdfast.toml(5).
 func configPage(source fs.FS) (string, error) {
-	frame, err := fs.ReadFile(source, "xen/package/holdfast.toml.5.md")
+	frame, err := fs.ReadFile(source, "xen/machine/package/holdfast.toml.5.md")
 	if err != nil {
 		return "", err
 	}

@@ -25,7 +25,7 @@ type Pages map[string]string
 func All(root *cobra.Command, source fs.FS, version string) (Pages, error) {
 	markdown := map[string]string{}
 	addCommand(markdown, root)
-	daemon, err := fs.ReadFile(source, "xen/package/holdfastd.8.md")
+	daemon, err := fs.ReadFile(source, "xen/machine/package/holdfastd.8.md")
 	if err != nil {
 		return nil, err
 	}

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"syscall"
 
-	"holdfast/xen/internal/base/iolock"
+	"holdfast/xen/base/iolock"
 )
 
 var be = binary.BigEndian

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"time"
 
-	"holdfast/xen/hypercall"
+	"holdfast/xen/dom0/hypercall"
 )
 
 const counts, interval = 2000, 2 * time.Millisecond

@@ -18,8 +18,8 @@ import (
 	"sync"
 	"time"
 
-	"holdfast/xen/disk/kernel"
 	"holdfast/xen/disk/nbd"
+	"holdfast/xen/dom0/kernel"
 )
 
 const size = 64 << 20

@@ -1,0 +1,21 @@
+package incident
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/core/events"
+	"holdfast/xen/observe/status"
+)
+
+func TestOverdueBackupHidesNoOtherProblem(t *testing.T) {
+	o := status.Observation{StatusResponse: &v1.StatusResponse{
+		Majority: true, Members: []*v1.Member{{Name: "a"}, {Name: "b"}, {Name: "w"}},
+		Vms: []*v1.VM{{Name: "db", State: v1.VM_REDUNDANT, Backups: &v1.Backups{To: "nas", Overdue: true}}},
+	}}
+	assert.Equal(t, []Problem{
+		{Kind: events.ProblemNotRedundant, Name: "the pool"}, {Kind: events.ProblemBackupOverdue, Name: "db", VM: "db"},
+	}, Assess(o))
+}

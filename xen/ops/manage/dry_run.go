@@ -1,0 +1,78 @@
+package manage
+
+import (
+	"context"
+
+	"holdfast/engine/model"
+	"holdfast/xen/pool/cluster"
+)
+
+// Some orders are carried out by one particular host, which knows more about the VM than the log does. A dry run asks that host,
+// so that it agrees with its command on every member.
+
+const methodJudge = "manage.judge"
+
+// judgement is what a host's engine has against an order.
+type judgement struct {
+	Code model.Code `json:"code,omitempty"`
+	Why  string     `json:"why,omitempty"`
+}
+
+// executor returns the member that would carry out a plan's order.
+func (m *runner) executor(p *plan) model.NodeID {
+	switch c := m.node.Pool().VM(p.order.VM); p.order.Kind {
+	case model.OrderLevel, model.OrderMigrate, model.OrderHandOver, model.OrderReplaceHome, model.OrderFailBack:
+		return c.Primary
+	case model.OrderFailOver, model.OrderTestFailOver:
+		return c.Recovery
+	case model.OrderForceStart, model.OrderDiscardCopy:
+		return p.order.Node
+	}
+	return m.node.Self()
+}
+
+// dryRun answers an operation that this member has nothing against.
+func (m *runner) dryRun(r request, op *operation) {
+	p := op.plan
+	if impact := m.commandOf(r).impact; p.impact == "" && impact != nil {
+		p.impact = impact(r, p)
+	}
+	finish := func(err error) {
+		defer close(op.begun)
+		if err != nil {
+			m.refuseUnplanned(r, op, err)
+			return
+		}
+		op.finish(p.dryRunAnswer())
+	}
+	host := m.executor(p)
+	if p.local || host == m.node.Self() {
+		finish(nil)
+		return
+	}
+	var j *judgement
+	m.outside(func(ctx context.Context) (err error) {
+		j, err = cluster.Ask[model.Order, judgement](ctx, m.cfg.Cluster, host, methodJudge, &p.order, 0)
+		return err
+	}, func(err error) {
+		switch name := m.node.MemberName(host); {
+		case err != nil:
+			finish(answerError{noAnswerFrom(name, false)})
+		case j.Code != model.CodeNone:
+			finish(m.explain(p, j.Code, j.Why))
+		default:
+			finish(nil)
+		}
+	})
+}
+
+// answerJudge is the other side of dryRun.
+func (m *runner) answerJudge(_ context.Context, _ model.NodeID, order *model.Order) (*judgement, error) {
+	return inLoop(m.node, func() *judgement {
+		if m.node.Moot(order) {
+			return &judgement{}
+		}
+		code, why := m.node.Judge(order)
+		return &judgement{code, why}
+	})
+}

@@ -1,0 +1,129 @@
+package manage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"holdfast/engine/model"
+	"holdfast/engine/pool"
+	"holdfast/xen/api"
+	"holdfast/xen/core/events"
+	"holdfast/xen/pool/activity"
+	"holdfast/xen/pool/copies"
+	"holdfast/xen/vm/volume"
+)
+
+// copyAnswer is what a host has said about its copy of a VM.
+type copyAnswer struct {
+	volume.Contents
+	err error // why it has not said
+}
+
+// askCopy asks a host what its copy holds. Unknown names are left to the planner. It must not be called in the loop.
+func (m *core) askCopy(ctx context.Context, vm, on string) (a copyAnswer) {
+	var id model.VMID
+	var host model.NodeID
+	var heard bool
+	if a.err = m.node.Do(func() {
+		id, host = m.node.FindVM(vm), m.node.FindMember(on)
+		heard = m.heard().Has(host)
+	}); a.err != nil {
+		return a
+	}
+	if id == 0 || !heard {
+		return copyAnswer{err: errors.New("it does not respond")}
+	}
+	a.Contents, a.err = m.cfg.Copies.Contents(ctx, host, id)
+	return a
+}
+
+// refuseIncomplete refuses to start a VM from a copy that is no state of its disks. The host checks that again, so a home
+// that has not said is not refused here.
+func (m *lastResortCommands) refuseIncomplete(c *pool.Config, host model.NodeID, a copyAnswer) error {
+	vm, on := m.node.VMName(c.VM), m.node.MemberName(host)
+	switch {
+	case c.Shared || a.err != nil && c.Homes.Has(host):
+	case a.err == nil && a.Record == nil && !c.InSync.Has(host):
+		return refuse(model.CodeNotHere, fmt.Sprintf("%s has no copy of %s that it could start.", on, vm), api.Command("status", vm)).permanent()
+	case a.err != nil:
+		return refuse(model.CodeNoAnswer, fmt.Sprintf("%s cannot tell what its copy of %s holds: %s.", on, vm, events.Reason(a.err)), "holdfast status")
+	case a.Unusable != "":
+		return refuse(model.CodeInvalid, fmt.Sprintf("The copy of %s on %s cannot be used: %s.", vm, on, a.Unusable), api.Command("status", vm))
+	case a.Record != nil && a.Record.Partial:
+		return refuse(model.CodeInvalid, fmt.Sprintf("The copy of %s on %s is incomplete: it was still being copied or resynced, so it is no "+
+			"state that the disks ever had. Start %[1]s from another copy, or restore a backup.", vm, on), api.Command("status", vm))
+	}
+	return nil
+}
+
+// formOfForceStart tells a copy that is in sync, which stays closed during a restore, from a stale one that may be all that is left.
+func (m *lastResortCommands) formOfForceStart(r request) activity.Command {
+	c := m.node.Pool().VM(m.node.FindVM(r.GetForceStart().GetVm()))
+	return formIf(c.InSync.Has(m.node.FindMember(r.GetForceStart().GetOn())), activity.ForceStartInSync)
+}
+
+func (m *lastResortCommands) inspectForceStart(ctx context.Context, r request) (planner, error) {
+	answer := m.askCopy(ctx, r.GetForceStart().GetVm(), r.GetForceStart().GetOn())
+	return func(r request) (*plan, error) { return m.planForceStart(r, answer) }, nil
+}
+
+// planForceStart plans to start a VM from a copy that may lack acknowledged writes.
+func (m *lastResortCommands) planForceStart(r request, answer copyAnswer) (*plan, error) {
+	on := r.GetForceStart().GetOn()
+	p, host, err := m.planForCopy(model.OrderForceStart, "force-start", r.GetForceStart().GetVm(), on)
+	if err != nil {
+		return nil, err
+	}
+	c := m.node.Pool().VM(p.order.VM)
+	// declare-dead may demand this command, so one unusable copy would prevent it for all VMs.
+	exempt := c.InSync.Len() == 1 && m.node.Engine().CopyUnusable(c.VM)
+	precedesOverride := !m.node.Decides() && host == m.node.Self() && c.InSync.Has(host) && !exempt
+	if err := m.refuseIncomplete(&c, host, answer); err != nil {
+		if !precedesOverride {
+			return nil, err
+		}
+		p.order.ConsentOnly = true
+	}
+	p.action = fmt.Sprintf("start %s on %s from the copy there", p.vm, on)
+	p.consequence = fmt.Sprintf("%s will start on %s from the copy there. All writes acknowledged since that copy was last in sync are LOST.", p.vm, on)
+	p.result = fmt.Sprintf("%s is starting on %s from the copy there.", p.vm, on)
+	switch others := c.Hosts().Without(host); {
+	case p.order.ConsentOnly:
+		p.consequence = fmt.Sprintf("The copy of %s on %s cannot be used now. After declare-dead, %[1]s may start from it as soon as it can. "+
+			"All writes acknowledged since it was last in sync are then LOST.", p.vm, on)
+		p.result = fmt.Sprintf("%s may start from the copy on %s as soon as that can be used.", p.vm, on)
+	case c.Shared && c.Off: // the log would only change its host
+		return nil, refuse(model.CodeOff, p.vm+" is switched off. Start it first, and force the start only if it then waits for its other host.",
+			api.Command("start", p.vm)).permanent()
+	case c.Shared:
+		p.action, p.result = fmt.Sprintf("start %s on %s without waiting", p.vm, on), fmt.Sprintf("%s is starting on %s.", p.vm, on)
+		p.consequence = fmt.Sprintf("%s will start on %s at once. If it still runs on %s, both write to the shared storage, and its data is DESTROYED.",
+			p.vm, on, m.node.MemberName(c.Homes.Other(p.order.Node)))
+	case !c.Homes.Has(host) && !c.Off && m.heard().Has(c.Primary):
+		return nil, refuse(model.CodeRunning, fmt.Sprintf("%s belongs to %s, which responds. Stop it first.", p.vm, m.node.MemberName(c.Primary)),
+			api.Command("stop", p.vm))
+	case !c.Homes.Has(host):
+		p.prepare = func(ctx context.Context) error { return m.awaitShutdown(ctx, &c) }
+		fallthrough
+	default:
+		p.consequence += m.describeLacking(&c, host, answer)
+		p.consequence += fmt.Sprintf(" That copy replaces what is on %s.", events.List(m.node.MemberNames(others)))
+	}
+	return p, nil
+}
+
+// describeLacking returns sentences, each after a space, about what a host's copy is known to lack.
+func (m *lastResortCommands) describeLacking(c *pool.Config, host model.NodeID, answer copyAnswer) (text string) {
+	if old, found := copies.FindOld(m.node, host, c.VM); found {
+		text = " It is the old copy of a move, and lacks every write since that began."
+		if old.InSyncAt != 0 {
+			text += " It was last seen in sync at " + time.Unix(old.InSyncAt, 0).Format("2006-01-02 15:04:05 MST") + "."
+		}
+	}
+	if answer.BadBlocks > 0 {
+		text += fmt.Sprintf(" %d of its blocks cannot be read.", answer.BadBlocks)
+	}
+	return text
+}

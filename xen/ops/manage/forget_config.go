@@ -1,0 +1,32 @@
+package manage
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"holdfast/xen/base/atomicfile"
+)
+
+// saveConfig has a plan store a VM's configuration on this member before the pool drops it. No file has what was changed in the pool,
+// and a VM that was created there has no file at all.
+func (m *forgetCommand) saveConfig(p *plan, config string) {
+	folder := filepath.Join(m.node.StateFolder(), "forgotten")
+	path := filepath.Join(folder, fmt.Sprintf("%.200s-%s.cfg", filepath.Base(p.vm), time.Now().UTC().Format("20060102-150405")))
+	p.result += fmt.Sprintf(" Its configuration is saved on %s, in %s.", m.node.SelfName(), path)
+	p.alsoPrepare(func(context.Context) error {
+		err := os.MkdirAll(folder, 0o700)
+		if err == nil {
+			err = atomicfile.SyncFolder(filepath.Dir(folder))
+		}
+		if err == nil {
+			err = atomicfile.Write(path, []byte(config))
+		}
+		if err != nil {
+			return fmt.Errorf("could not save the configuration of %s: %w", p.vm, err)
+		}
+		return nil
+	})
+}

@@ -1,0 +1,163 @@
+package manage
+
+import (
+	"context"
+	"crypto/ed25519"
+	"errors"
+	"log/slog"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"holdfast/engine/model"
+	"holdfast/xen/api"
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/core/events"
+	"holdfast/xen/core/node/nodetest"
+	"holdfast/xen/ops/machines"
+	"holdfast/xen/ops/power"
+	"holdfast/xen/pool/activity"
+	"holdfast/xen/pool/cluster"
+	"holdfast/xen/pool/operations"
+	"holdfast/xen/pool/overrides"
+)
+
+var admin = api.Giver{Name: "root", Role: api.Admin}
+
+// startAlone returns the Manager of a member without guests that is a pool by itself, and has quorum. It needs a synctest bubble.
+func startAlone(t *testing.T) *Manager {
+	_, key, err := ed25519.GenerateKey(nil)
+	require.NoError(t, err)
+	state := t.TempDir()
+	log := events.Open("a", state, "", slog.New(slog.DiscardHandler))
+	t.Cleanup(log.Close)
+	n := nodetest.Open(t)
+	c, err := cluster.Open(cluster.Config{Node: n, Events: log, State: state, Key: key, Silence: time.Second, Clock: time.Now})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, c.Close()) })
+	tracker := overrides.New(overrides.Config{Node: n, Events: log, Cluster: c, State: state})
+	records := operations.New(operations.Config{Node: n, Events: log, Cluster: c})
+	never := func() bool { return false }
+	underWay := activity.New(activity.Config{Node: n, Operations: records, PoweringDown: never, Updating: never})
+	powerDown := power.New(power.Config{Node: n, Events: log, Cluster: c, Activity: underWay})
+	withoutHelper := machines.New(machines.Config{Node: n, Events: log, Cluster: c, Operations: records})
+	m := New(Config{
+		Node: n, Operations: records, Events: log, Cluster: c, Overrides: tracker, Activity: underWay, Power: powerDown, Machines: withoutHelper,
+	})
+	nodetest.Run(t, n)
+	require.NoError(t, n.Commit(t.Context(), model.Order{Kind: model.OrderClear, Within: time.Minute}))
+	return m
+}
+
+// steps makes plans that have every optional step, and records which of them ran.
+type steps struct {
+	m     *Manager
+	fail  string // the step that fails
+	taken []string
+}
+
+func (s *steps) take(name string) error {
+	if s.taken = append(s.taken, name); name == s.fail {
+		return errors.New(name + " failed")
+	}
+	return nil
+}
+
+func (s *steps) planner(request) (*plan, error) {
+	key := model.DocumentKey{Number: 99}
+	return &plan{
+		order: s.m.node.Write(key, "mine"), action: "test", result: "Tested.",
+		begin: func(done func(error)) { done(s.take("begin")) },
+		undo:  func(done func()) { _ = s.take("undo"); done() },
+		prepare: func(ctx context.Context) error {
+			if s.fail == "submit" { // another write comes first
+				return s.m.node.Rewrite(ctx, func() (model.Order, error) { return s.m.node.Write(key, "theirs"), s.take("prepare") })
+			}
+			return s.take("prepare")
+		},
+		followUp: func(context.Context) error { return s.take("follow up") },
+	}, nil
+}
+
+func (s *steps) run(t *testing.T, r *v1.DoRequest) *v1.DoResponse {
+	op, err := inLoop(s.m.node, func() *operation { return s.m.runner.start(request{r, admin}, s.planner) })
+	require.NoError(t, err)
+	<-op.begun
+	<-op.done
+	require.Equal(t, r.OrderId, op.answer.OrderId)
+	return op.answer
+}
+
+func TestLifeOfAnOperation(t *testing.T) {
+	for fail, want := range map[string]struct {
+		state v1.DoResponse_State
+		code  string
+		taken []string
+		again bool // sending it again runs it again
+	}{
+		"nothing":   {v1.DoResponse_DONE, "", []string{"begin", "prepare", "follow up"}, false},
+		"begin":     {v1.DoResponse_REFUSED, "FAILED", []string{"begin"}, true},
+		"prepare":   {v1.DoResponse_REFUSED, "FAILED", []string{"begin", "prepare", "undo"}, false},
+		"submit":    {v1.DoResponse_REFUSED, "CHANGED", []string{"begin", "prepare", "undo"}, false},
+		"follow up": {v1.DoResponse_NOT_KNOWN, "FAILED", []string{"begin", "prepare", "follow up"}, false},
+	} {
+		t.Run(fail+" fails", func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := &steps{m: startAlone(t), fail: fail}
+				require.Equal(t, v1.DoResponse_POSSIBLE, s.run(t, &v1.DoRequest{OrderId: "1", DryRun: true}).State)
+				require.Empty(t, s.taken)
+
+				answer := s.run(t, &v1.DoRequest{OrderId: "1"})
+				require.Equal(t, want.state, answer.State, answer.Text)
+				require.Equal(t, want.code, answer.Code)
+				require.Equal(t, want.taken, s.taken)
+
+				s.taken = nil
+				require.Equal(t, answer.Text, s.run(t, &v1.DoRequest{OrderId: "1"}).Text)
+				require.Equal(t, want.again, s.taken != nil)
+			})
+		})
+	}
+}
+
+// Each command is sent empty, which is bad input for all but clear.
+func TestEveryCommandHasAPlanner(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := startAlone(t)
+		unknown, err := m.Do(t.Context(), admin, &v1.DoRequest{})
+		require.NoError(t, err)
+		require.Equal(t, "INVALID", unknown.Code)
+
+		commands := new(v1.DoRequest).ProtoReflect().Descriptor().Oneofs().ByName("order").Fields()
+		for i := range commands.Len() {
+			r, name := &v1.DoRequest{}, commands.Get(i).Name()
+			r.ProtoReflect().Mutable(commands.Get(i))
+			answer, err := m.Do(t.Context(), admin, r)
+			require.NoError(t, err, name)
+			require.NotEqual(t, unknown.Text, answer.Text, name)
+			require.Equal(t, name != "clear", answer.State == v1.DoResponse_REFUSED, name)
+		}
+	})
+}
+
+func TestConfirm(t *testing.T) {
+	aboutVM, aboutMember := &plan{vm: "db", command: "holdfast forget db"}, &plan{member: "b", command: "holdfast declare-dead b"}
+	for name, c := range map[string]struct {
+		r    request
+		p    *plan
+		next string // empty: it is confirmed
+	}{
+		"a dry run":         {request{&v1.DoRequest{DryRun: true}, admin}, aboutVM, ""},
+		"another name":      {request{&v1.DoRequest{Confirm: "web", Expect: "7"}, admin}, aboutVM, "holdfast forget db --confirm db"},
+		"no revision":       {request{&v1.DoRequest{Confirm: "db"}, admin}, aboutVM, "holdfast forget db --confirm db"},
+		"name and revision": {request{&v1.DoRequest{Confirm: "db", Expect: "7"}, admin}, aboutVM, ""},
+		"a member, unnamed": {request{&v1.DoRequest{}, admin}, aboutMember, "holdfast declare-dead b --confirm b"},
+		"a member, named":   {request{&v1.DoRequest{Confirm: "b"}, admin}, aboutMember, ""},
+	} {
+		refusal, refused := errors.AsType[answerError](confirm(c.r, c.p))
+		require.Equal(t, c.next != "", refused, name)
+		require.Equal(t, c.next, refusal.answer.GetNext(), name)
+	}
+}

@@ -1,0 +1,230 @@
+package manage
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"holdfast/engine/model"
+	"holdfast/engine/pool"
+	"holdfast/xen/api"
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/api/refusal"
+	"holdfast/xen/core/events"
+)
+
+// protectCommands add guests to the pool, and change the levels of its VMs.
+type protectCommands struct {
+	*core
+	runner    *runner
+	admission *admission
+
+	vmIDsTried int // by newVMID
+}
+
+// inspectProtect is for the command that adds a guest to the pool, or changes the level of a VM that the pool has.
+func (m *protectCommands) inspectProtect(ctx context.Context, r request) (planner, error) {
+	return m.inspectProtectWith(ctx, r)
+}
+
+// inspectProtectWith takes further words of the command as it is typed.
+func (m *protectCommands) inspectProtectWith(ctx context.Context, r request, flags ...string) (planner, error) {
+	protect := r.GetProtect()
+	level, known := model.ParseLevel(protect.GetLevel())
+	if !known {
+		text := fmt.Sprintf("There is no level %q. Levels are none, restart, ha and ft.", protect.GetLevel())
+		return failing(refuse(model.CodeInvalid, text, "holdfast protect --help")), nil
+	}
+	hosts, err := m.admission.survey(ctx, protect.Vm, protect.Config)
+	if err != nil {
+		return nil, err
+	}
+	candidate, err := m.inspectCandidate(protect, level)
+	if err != nil {
+		return nil, err
+	}
+	isNew, err := inLoop(m.node, func() bool { return m.node.FindVM(protect.Vm) == 0 })
+	if err != nil {
+		return nil, err
+	}
+	boots := protect.Boot && candidate != nil
+	notFound := candidate == nil || candidate.domain == nil && candidate.specErr == nil && candidate.domainErr == nil
+	var elsewhere model.NodeSet
+	if boots || isNew && notFound {
+		elsewhere = m.othersWithDomain(ctx, protect.Vm)
+	}
+	return func(r request) (*plan, error) {
+		p := &plan{
+			order: model.Order{VM: m.node.FindVM(protect.Vm), Level: level}, vm: protect.Vm,
+			command: api.Command(append([]string{"protect", protect.Vm, protect.Level}, flags...)...),
+			action:  fmt.Sprintf("protect %s at level %v", protect.Vm, level),
+		}
+		switch {
+		case m.node.Pool().VM(p.order.VM).Shared:
+			return nil, m.alreadyShared(p, p.order.VM, protect)
+		case p.order.VM != 0:
+			return p, m.planLevel(p, protect, hosts)
+		case !elsewhere.Empty():
+			return nil, m.runsElsewhere(protect, elsewhere)
+		case candidate == nil && !protect.ConfigIsDefault:
+			text := fmt.Sprintf("The pool has no VM %s, and cannot add it, because the configuration that was given is empty.%s",
+				p.vm, suggest(p.vm, m.vmNames()))
+			return nil, refuse(model.CodeUnknownVM, text, "")
+		case candidate == nil:
+			text := m.describeUnknownVM(p.vm) + " To add a new VM, give its xl configuration."
+			return nil, refuse(model.CodeUnknownVM, text, p.command+" --from FILE")
+		}
+		return p, m.planNewVM(p, r, candidate, hosts, false)
+	}, nil
+}
+
+// runsElsewhere refuses to add a guest here that runs on other hosts.
+func (m *protectCommands) runsElsewhere(r *v1.Protect, hosts model.NodeSet) error {
+	host := m.node.MemberName(hosts.First())
+	kind := refusal.Of(model.CodeNotHere)
+	text := fmt.Sprintf("%s is running on %s, and not on %s.", r.Vm, host, m.node.SelfName())
+	switch {
+	case r.Config == "":
+		kind = refusal.Of(model.CodeUnknownVM)
+	case r.Boot:
+		kind, text = refusal.UnmanagedDomain, m.describeSecondInstance(r.Vm, hosts)
+	}
+	refused := refuseAs(kind, text, api.Command("protect", r.Vm, r.Level, "--on", host)).about(r.Vm, host)
+	if !r.Boot { // nothing will bring the guest here
+		return refused.permanent()
+	}
+	return refused
+}
+
+// planLevel completes the plan for a VM that the pool has.
+func (m *protectCommands) planLevel(p *plan, r *v1.Protect, hosts survey) error {
+	c := m.node.Pool().VM(p.order.VM)
+	second := c.Homes.Other(c.Primary)
+	p.order.Kind, p.result = model.OrderLevel, fmt.Sprintf("%s has level %v.", p.vm, p.order.Level)
+	if r.Second != "" {
+		named, err := m.findHost(r.Second)
+		if err != nil {
+			return err
+		}
+		if from := m.node.MemberName(second); !c.Homes.Has(named) {
+			return refuse(model.CodeInvalid, fmt.Sprintf("%s already has its second copy on %s, and protect does not move it.", p.vm, from),
+				api.Command("move-copy", p.vm, "--from", from, "--to", r.Second))
+		}
+	}
+	// Only the command config changes a VM's configuration. A file that nobody named may be a leftover, so it does not block a
+	// change of level.
+	definition, _ := m.node.Definition(c.VM)
+	if change := m.describeConfigChange(definition.Config, r); change != "" {
+		if !r.ConfigIsDefault || c.Level == p.order.Level {
+			return refuse(model.CodeInvalid, change, api.Command("config", p.vm, "--from", "FILE"))
+		}
+		p.confidential = " " + change
+		p.warning += p.confidential
+	}
+	if c.Level == p.order.Level {
+		return nil
+	}
+	if err := m.admission.requireGroupLevel(p.vm, p.order.Level); err != nil {
+		return err
+	}
+	return m.admission.admit(p, hosts, p.order.Level, second)
+}
+
+// describeConfigChange says how the configuration in a command differs from the stored one, and how to apply it. It returns "" if
+// they mean the same, and may be called from any goroutine.
+func (m *protectCommands) describeConfigChange(stored string, r *v1.Protect) string {
+	changed, err := m.cfg.Toolstack.Diff(stored, r.Config)
+	switch {
+	case err != nil:
+		return fmt.Sprintf("The pool keeps its configuration of %s. The file cannot be read: %v.", r.Vm, err)
+	case len(changed) == 0:
+		return ""
+	}
+	return fmt.Sprintf("The pool keeps its configuration of %s, although the file differs in %s. To apply the file: %s --from FILE.",
+		r.Vm, events.List(changed), api.Command("config", r.Vm))
+}
+
+func hasConfig(r request) bool { return r.GetProtect().GetConfig() != "" }
+
+// doWithoutConfig runs a protect command whose principal is no administrator, without ever inspecting its configuration. A
+// configuration names disks, kernels, scripts and device models that the toolstack opens or runs as root, so whoever can supply one
+// is root on every host.
+func (m *protectCommands) doWithoutConfig(ctx context.Context, r request) (*v1.DoResponse, error) {
+	protect := r.GetProtect()
+	denied := func(text, next string) (*v1.DoResponse, error) {
+		answer := refuse(model.CodeInvalid, text, next).answer
+		answer.OrderId = r.OrderId
+		return answer, m.node.Do(func() { m.runner.recordDenied(r) })
+	}
+	stored, err := m.storedConfig(protect.Vm)
+	if err != nil {
+		return nil, err
+	}
+	if stored == "" {
+		next := "sudo " + api.Command("protect", protect.Vm, protect.Level)
+		if protect.Boot {
+			next += " --boot"
+		}
+		return denied(r.principal.Name+" may not add a VM: its configuration gives access to the hosts' disks and programs, "+
+			"so that requires an administrator.", next)
+	}
+	// The answer must not depend on a stored secret, or it would confirm a guess.
+	masked := &v1.Protect{Vm: protect.Vm, Config: m.cfg.Toolstack.Mask(protect.Config)}
+	change := m.describeConfigChange(m.cfg.Toolstack.Mask(stored), masked)
+	hasSecrets := m.describeConfigChange(protect.Config, masked) != ""
+	if change != "" && !protect.ConfigIsDefault {
+		return denied(change+" That requires an administrator.", "")
+	}
+
+	// The command line sends the file in /etc/xen without being asked to, and an operator may change the level.
+	r.DoRequest = proto.CloneOf(r.DoRequest)
+	r.GetProtect().Config = ""
+	answer, err := m.runner.do(ctx, r)
+	if err == nil && answer.State != v1.DoResponse_REFUSED && (change != "" || hasSecrets) {
+		const warning = " Its configuration file was not read: that requires an administrator."
+		answer = proto.CloneOf(answer) // the operation keeps the original
+		answer.Text, answer.Warning = answer.Text+warning, strings.TrimSpace(answer.Warning+warning)
+	}
+	return answer, err
+}
+
+func (m *protectCommands) protectImpact(r request, p *plan) string {
+	if c := m.node.Pool().VM(p.order.VM); p.order.Kind == model.OrderLevel {
+		return levelImpact(p.vm, &c, p.order.Level)
+	}
+	text := fmt.Sprintf("%s boots on %s.", p.vm, m.node.SelfName())
+	if p.begin != nil { // it is taken in
+		text = p.vm + " keeps running, and its clients keep their connections."
+	}
+	switch {
+	case r.GetProtectShared() != nil:
+	case p.order.Level == model.LevelFT:
+		text += " It has one copy until it has been copied to its other host; from then on, " + checkpointImpact
+	case p.order.Level != model.LevelNone:
+		text += " It has one copy until its disks have been copied to its other host."
+	}
+	return text
+}
+
+const checkpointImpact = "checkpoints pause it briefly and delay its replies."
+
+func levelImpact(vm string, c *pool.Config, to model.Level) string {
+	running := vm + " keeps running"
+	switch {
+	case c.Level == to || c.Off:
+		return noImpact
+	case to == model.LevelNone:
+		return running + ", but from now on it stops if its host fails."
+	case to == model.LevelFT && c.Level == model.LevelNone:
+		return running + ". It has one copy until it has been copied to its other host; from then on, " + checkpointImpact
+	case to == model.LevelFT:
+		return running + ". Once its memory has been copied, " + checkpointImpact
+	case c.Level == model.LevelFT:
+		return running + ", and has one copy during a short resync. From now on it reboots if its host fails."
+	case c.Level == model.LevelNone:
+		return running + ". It has one copy until its disks have been copied to its other host."
+	}
+	return running + ", and its clients notice nothing."
+}

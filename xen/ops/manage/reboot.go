@@ -1,0 +1,185 @@
+package manage
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"holdfast/engine/model"
+	"holdfast/engine/pool"
+	"holdfast/xen/api"
+	"holdfast/xen/hypervisor"
+	"holdfast/xen/hypervisor/capability"
+	"holdfast/xen/pool/activity"
+	"holdfast/xen/vm/guest"
+)
+
+// A reboot is the guest's own, and the engine boots it again as after any other. So the pool stores nothing about it, and neither the
+// end of the daemon nor a failover can leave the VM off.
+
+const (
+	// rebootPatience is how long the operation waits for the guest. It never destroys one that takes longer.
+	rebootPatience = 5 * time.Minute
+	// rebootReminder is how often the guest is asked. One that is still booting forgets the request.
+	rebootReminder = 5 * time.Second
+)
+
+// guestState returns a VM's configuration, and its state on this host. It must not be called in the loop.
+func (m *core) guestState(name string) (c pool.Config, s guest.State, err error) {
+	err = m.node.Do(func() {
+		if c = m.node.Pool().VM(m.node.FindVM(name)); c.Gen == 0 {
+			return
+		}
+		if v := m.cfg.Guests.Find(c.VM); v != nil {
+			s = v.State()
+		}
+	})
+	return c, s, err
+}
+
+func (m *powerCommands) inspectReboot(_ context.Context, r request) (planner, error) {
+	asked := r.GetReboot()
+	_, before, err := m.guestState(asked.Vm)
+	if err != nil {
+		return nil, err
+	}
+	willing := false
+	if rebooter := capability.OfDomain(before.Domain).Rebooter; rebooter != nil && !asked.Hard {
+		willing, err = rebooter.CanReboot()
+	}
+	return func(request) (*plan, error) {
+		p, refusal := m.planReboot(asked.Vm, before.Domain, asked.Hard)
+		switch {
+		case refusal != nil || asked.Hard:
+			return p, refusal
+		case err != nil:
+			return nil, fmt.Errorf("find out whether %s can be asked to reboot: %w", p.vm, err)
+		case !willing:
+			return nil, refuse(model.CodeInvalid, p.vm+" has no Xen PV drivers, or has not loaded them yet, so it cannot be asked to reboot. "+
+				"Stop and start it, or reset it without a shutdown.", p.command+" --hard")
+		}
+		return p, nil
+	}, nil
+}
+
+// planReboot plans to reboot the guest that runs in a domain of this host.
+func (m *powerCommands) planReboot(name string, domain hypervisor.Domain, hard bool) (*plan, error) {
+	p, err := m.planForVM(0, "reboot", name)
+	if err != nil {
+		return nil, err
+	}
+	id := p.order.VM
+	cutsShutdownShort := hard && m.shutsDownToBoot(id)
+	switch c := m.node.Pool().VM(id); {
+	case c.Off && !cutsShutdownShort:
+		return nil, m.explain(p, model.CodeOff, "")
+	case !m.node.Decides(): // it could not be booted again
+		return nil, m.explain(p, model.CodeNoMajority, "")
+	case domain == nil || c.Primary != m.node.Self():
+		return nil, m.explain(p, model.CodeNotHere, "")
+	}
+	if cutsShutdownShort {
+		return m.planPowerOff(p, domain), nil
+	}
+	p.local, p.action, p.result = true, "reboot "+name, name+" has rebooted."
+	p.impact = name + " shuts down and boots again. Its clients lose it meanwhile."
+	if _, pending := m.node.PendingConfig(id); pending {
+		p.warning = " Its pending changes need stop and start."
+	}
+	p.prepare = func(ctx context.Context) error {
+		return m.awaitReboot(ctx, p, domain, capability.OfDomain(domain).Rebooter)
+	}
+	if hard {
+		p.action, p.result = "reset "+name, name+" was reset, and is booting."
+		p.impact = name + " is powered off without a shutdown, as in a power cut, and boots again. Its clients lose it meanwhile."
+		p.prepare = func(ctx context.Context) error {
+			if err := m.node.Do(func() { m.reset(id, domain) }); err != nil {
+				return err
+			}
+			return m.awaitReboot(ctx, p, domain, nil)
+		}
+	}
+	return p, nil
+}
+
+// hostOfReboot returns the host of a VM's guest, which a VM that is off for a restart may still have.
+func (m *core) hostOfReboot(r request) string {
+	c := m.node.Pool().VM(m.node.FindVM(r.GetReboot().GetVm()))
+	if _, restarts := guest.PendingRestart(m.node, c.VM); restarts && r.GetReboot().GetHard() {
+		return m.node.MemberName(c.Primary)
+	}
+	return m.hostOfRunning(r)
+}
+
+func (m *core) formOfReboot(r request) activity.Command {
+	return formIf(r.GetReboot().GetHard() && m.shutsDownToBoot(m.node.FindVM(r.GetReboot().GetVm())), activity.PowerOff)
+}
+
+// shutsDownToBoot reports whether a guest of this host is shutting down for a move or a restart.
+func (m *core) shutsDownToBoot(id model.VMID) bool {
+	_, restarts := guest.PendingRestart(m.node, id)
+	v := m.cfg.Guests.Find(id)
+	return v != nil && v.ShuttingDown() && (restarts || !m.node.Pool().VM(id).Off)
+}
+
+// planPowerOff completes the plan of a reset for such a guest. The boot is left to the work that has asked it to shut down.
+func (m *powerCommands) planPowerOff(p *plan, domain hypervisor.Domain) *plan {
+	p.local, p.action = true, "power "+p.vm+" off"
+	p.result = p.vm + " is powered off, and the operation that has waited for its shutdown continues."
+	p.impact = p.vm + " is powered off before it has shut down, as in a power cut. The operation that waits for that then boots it again."
+	p.prepare = func(ctx context.Context) error {
+		for ctx.Err() == nil {
+			exists, err := inLoop(m.node, func() bool {
+				v := m.cfg.Guests.Find(p.order.VM)
+				if v == nil || v.State().Domain != domain {
+					return false
+				}
+				v.CutShutdownShort()
+				return true
+			})
+			if err != nil || !exists {
+				return err
+			}
+			m.node.Sleep(hostPoll)
+		}
+		return context.Cause(ctx)
+	}
+	return p
+}
+
+// reset resets a guest, unless another one has taken its place.
+func (m *powerCommands) reset(id model.VMID, domain hypervisor.Domain) {
+	if v := m.cfg.Guests.Find(id); v != nil && v.State().Domain == domain {
+		v.Reset()
+	}
+}
+
+// awaitReboot returns when a VM runs in another domain than old. Until that has ended it asks rebooter, if there is one, again and again.
+// It must not be called in the loop.
+func (m *powerCommands) awaitReboot(ctx context.Context, p *plan, old hypervisor.Domain, rebooter hypervisor.Rebooter) error {
+	unfinished := func(why string) error {
+		answer := incomplete(p, p.vm+" "+why)
+		answer.Next = api.Command("status", p.vm)
+		return answerError{answer}
+	}
+	var askedAt time.Time
+	for began := time.Now(); time.Since(began) < rebootPatience && ctx.Err() == nil; m.node.Sleep(hostPoll) {
+		c, s, err := m.guestState(p.vm)
+		switch {
+		case err != nil:
+			return unfinished("may be rebooting, but the daemon is stopping.")
+		case c.Off || c.VM != p.order.VM:
+			return unfinished("was switched off meanwhile.")
+		case c.Primary != m.node.Self():
+			return unfinished("has moved to another host meanwhile.")
+		case s.Domain != nil && s.Domain != old:
+			return nil
+		case s.Domain == old && rebooter != nil && time.Since(askedAt) >= rebootReminder:
+			if err := rebooter.AskToReboot(); err != nil && askedAt.IsZero() {
+				return fmt.Errorf("ask %s to reboot: %w", p.vm, err)
+			}
+			askedAt = time.Now()
+		}
+	}
+	return unfinished("has not booted again within five minutes. It may still do so. To reset it, add --hard.")
+}

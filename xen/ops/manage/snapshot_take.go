@@ -1,0 +1,199 @@
+package manage
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+	"unicode"
+
+	"holdfast/engine/model"
+	"holdfast/xen/api"
+	"holdfast/xen/base/names"
+	"holdfast/xen/core/events"
+	"holdfast/xen/disk/claim"
+	"holdfast/xen/disk/snapshot"
+	"holdfast/xen/disk/space"
+	"holdfast/xen/pool/catalogue"
+	"holdfast/xen/pool/settings"
+	"holdfast/xen/pool/snapshots"
+	"holdfast/xen/vm/guest"
+)
+
+// assumedCopyRate, in bytes per second, gives a dry run its estimate.
+const assumedCopyRate int64 = 100 << 20
+
+// snapshotSpec is what a command asks of a new snapshot.
+type snapshotSpec struct {
+	name         string // empty: prefix and the time
+	prefix       string
+	note, author string
+	expiry       *time.Duration // nil: the VM's snapshot-expiry
+	overLimit    bool           // the VM may have catalogue.MaxSnapshots already
+	// undo says that it is a step of a revert. That stays cancellable, and the snapshot's lifetime begins when it has ended.
+	undo bool
+	// localOnly says not to wait for the other home.
+	localOnly bool
+}
+
+func (m *backupCommands) inspectTakeSnapshot(ctx context.Context, r request) (planner, error) {
+	take := r.GetTakeSnapshot()
+	spec := snapshotSpec{name: take.GetName(), note: take.GetNote(), author: r.principal.Name}
+	if take != nil && take.ExpireSeconds != nil {
+		spec.expiry = new(time.Duration(*take.ExpireSeconds) * time.Second)
+	}
+	cost, obstacle := m.cfg.Snapshots.Check(take.GetVm())
+	var other model.NodeID
+	var why string
+	if r.DryRun { // the operation reports what has really happened
+		other, why = m.cfg.Snapshots.CheckOtherHome(ctx, take.GetVm())
+	}
+	return func(request) (*plan, error) {
+		p, err := m.planTakeSnapshot(take.GetVm(), spec)
+		if err != nil {
+			return nil, err
+		}
+		if obstacle != nil {
+			return nil, refuse(model.CodeFailed, fmt.Sprintf("%s cannot store a snapshot of %s: %v.", m.node.SelfName(), p.vm, obstacle), "")
+		}
+		if why != "" {
+			p.warning += fmt.Sprintf(" %s would not get the snapshot yet: %s.", m.node.MemberName(other), why)
+		}
+		p.impact = fmt.Sprintf("%s The snapshot shares its data with %s, and grows to at most %s as that is overwritten.", noImpact, p.vm, api.Size(cost.Shared))
+		if cost.Shared == 0 {
+			p.impact = fmt.Sprintf("%s The disks of %s are empty, so the snapshot takes almost no space.", noImpact, p.vm)
+		}
+		if cost.Written > 0 {
+			p.impact = fmt.Sprintf("%s cannot use reflinks for %s, so it copies up to %s, which takes about %s at %s/s. The VM's disks are slower meanwhile.",
+				m.node.SelfName(), p.vm, api.Size(cost.Written), events.Duration(time.Duration(1+cost.Written/assumedCopyRate)*time.Second), api.Size(assumedCopyRate))
+		}
+		return p, nil
+	}, nil
+}
+
+func (m *backupCommands) planTakeSnapshot(vm string, spec snapshotSpec) (*plan, error) {
+	p, err := m.planForVM(0, "snapshot", vm)
+	if err != nil {
+		return nil, err
+	}
+	p.command, p.action, p.local = api.Command("snapshot", "take", vm), "take a snapshot of "+vm, true
+	if lifetime := m.lifetime(p, spec); lifetime > 0 {
+		p.warning = " It expires after " + events.Duration(lifetime) + "."
+	}
+	p.run = func(ctx context.Context) error {
+		e, err := m.takeSnapshot(ctx, p, spec)
+		if errors.Is(err, snapshots.ErrNotListed) {
+			answer := incomplete(p, events.NamedSentence(snapshots.ErrNotListed.Error()))
+			answer.Next = api.Command("snapshot", "list", vm)
+			return answerError{answer}
+		}
+		p.result = fmt.Sprintf("Took the snapshot %s of %s.", e.Name, vm)
+		return err
+	}
+	return p, cmp.Or(m.checkImage(p), m.checkSnapshot(p, spec))
+}
+
+func (m *backupCommands) lifetime(p *plan, spec snapshotSpec) time.Duration {
+	if spec.expiry != nil {
+		return *spec.expiry
+	}
+	return m.cfg.Placement.Policies().VM(m.node.DefinedName(p.order.VM)).SnapshotExpiry
+}
+
+// checkSnapshot returns why the pool cannot list another snapshot of a plan's VM, or nil.
+func (m *backupCommands) checkSnapshot(p *plan, spec snapshotSpec) error {
+	c, list := catalogue.Read(m.node, p.order.VM), api.Command("snapshot", "list", p.vm)
+	switch invalid, host := names.Check(spec.name), m.node.SelfName(); {
+	case spec.name != "" && invalid != nil:
+		return m.invalid(invalid)
+	case strings.ContainsFunc(spec.note, unicode.IsControl):
+		return refuse(model.CodeInvalid, "The note must be one line of text.", "")
+	case !m.node.Decides():
+		return m.explain(p, model.CodeNoMajority, "")
+	case c.Find(spec.name) != nil:
+		return refuse(model.CodeExists, fmt.Sprintf("%s already has a snapshot %s. Choose another name.", p.vm, spec.name), list)
+	case len(c.Snapshots) >= catalogue.MaxSnapshots && !spec.overLimit:
+		return refuse(model.CodeTooLarge, fmt.Sprintf("%s has reached the limit of %d snapshots. Delete some first.", p.vm, catalogue.MaxSnapshots), list)
+	case !catalogue.HasRoom(m.node, p.order.VM):
+		return refuse(model.CodeTooLarge, capitalize(catalogue.ErrFull.Error())+". Delete some first.", list)
+	case m.node.Members().Leaving.Has(m.node.Self()):
+		return refuse(model.CodeUnavailable, host+" is leaving the pool, and takes no snapshots. Wait until "+p.vm+" has moved.", "holdfast status")
+	}
+	return nil
+}
+
+// snapshotName returns the name of a snapshot that is taken now.
+func (m *backupCommands) snapshotName(p *plan, spec snapshotSpec) string {
+	c := catalogue.Read(m.node, p.order.VM)
+	base := spec.prefix + time.Now().In(settings.Read(m.node).Zone).Format("20060102-150405")
+	name := base
+	for i := 2; c.Find(name) != nil; i++ {
+		name = fmt.Sprintf("%s-%d", base, i)
+	}
+	return cmp.Or(spec.name, name)
+}
+
+// takeSnapshot takes one of a plan's VM on this host. It must not be called in the loop.
+func (m *backupCommands) takeSnapshot(ctx context.Context, p *plan, spec snapshotSpec) (catalogue.Entry, error) {
+	e, err := m.storeSnapshot(ctx, p, spec)
+	switch {
+	case errors.As(err, new(answerError)) || errors.Is(err, snapshots.ErrNotListed):
+		return e, err
+	case errors.Is(err, snapshot.ErrFull):
+		return e, fmt.Errorf("the snapshot of %s failed: there was no space for the data that the VM overwrote meanwhile", p.vm)
+	case err != nil:
+		return e, fmt.Errorf("the snapshot of %s failed: %s", p.vm, explainBackupFailure(ctx, err, nil))
+	case !spec.localOnly:
+		m.awaitOtherHome(ctx, p, e.ID)
+	}
+	return e, nil
+}
+
+func (m *backupCommands) storeSnapshot(ctx context.Context, p *plan, spec snapshotSpec) (catalogue.Entry, error) {
+	if err := m.confirmExposed(ctx, p); err != nil {
+		return catalogue.Entry{}, err
+	}
+	grant, err := m.cfg.Volumes.Space().Admit(space.Request{Image: p.vm})
+	if err != nil {
+		return catalogue.Entry{}, err
+	}
+	defer grant.Release()
+	r := snapshots.Request{Commit: ctx.Err}
+	if !spec.undo {
+		r.Commit = p.record.Commit
+	}
+	r.Note, r.Author, r.Progress, r.Room = spec.note, spec.author, p.setPercent, grant.Use
+	if vm, _ := inLoop(m.node, func() *guest.VM { return m.cfg.Guests.Find(p.order.VM) }); vm != nil && vm.Volume() != nil {
+		vm.Volume().TrimIntent()
+	}
+	image, manifest, err := m.committedImage(ctx, p, 0, func() error {
+		r.Owner = claim.Owner{Name: m.node.DefinedName(p.order.VM), VM: p.order.VM, Past: m.node.Pool().Past(p.order.VM)}
+		definition, _ := m.node.Definition(p.order.VM)
+		r.Gen, r.Predecessors = m.node.Pool().VM(p.order.VM).Gen, predecessors(definition.Disks)
+		r.Name, r.Lifetime = m.snapshotName(p, spec), m.lifetime(p, spec)
+		if spec.undo {
+			r.LifetimeSeconds, r.Lifetime = uint32(r.Lifetime/time.Second), 0
+		}
+		p.progress = "The snapshot is being stored on " + m.node.SelfName() + "."
+		return m.checkSnapshot(p, spec)
+	})
+	if err != nil {
+		return catalogue.Entry{}, err
+	}
+	r.Manifest.Manifest = manifest
+	return m.cfg.Snapshots.Take(ctx, image, r)
+}
+
+// awaitOtherHome waits until both homes have a snapshot, or else adds a warning to the plan. It must not be called in the loop.
+func (m *backupCommands) awaitOtherHome(ctx context.Context, p *plan, id string) {
+	p.percent.Store(nil)
+	m.node.Post(func() { p.progress = "The snapshot is taken, and is being copied to the other host." })
+	host, why := m.cfg.Snapshots.AwaitOtherHome(ctx, p.order.VM, id, p.setPercent)
+	if why != "" {
+		_ = m.node.Do(func() {
+			p.warning += fmt.Sprintf(" %s does not have the snapshot yet: %s.", m.node.MemberName(host), why)
+		})
+	}
+}

@@ -1,0 +1,89 @@
+package manage
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"holdfast/engine/model"
+	"holdfast/xen/core/events"
+	"holdfast/xen/pool/activity"
+	"holdfast/xen/vm/guest"
+)
+
+// planStop plans to switch a VM off. The time that its guest is allowed goes into the control log before the order does, so that
+// its host has it even after a restart of the daemon. If the guest is already shutting down, a command with a time replaces the
+// time that is left.
+func (m *powerCommands) planStop(r request) (*plan, error) {
+	p, err := m.planForVM(model.OrderStop, "stop", r.GetStop().GetVm())
+	if err != nil {
+		return nil, err
+	}
+	p.action, p.result = "switch "+p.vm+" off", p.vm+" is shutting down, and stays off until it is started again."
+	n, c, key := m.node, m.node.Pool().VM(p.order.VM), guest.ShutdownTimeKey(p.order.VM)
+	if !r.UntilBoot {
+		p.followUp = func(ctx context.Context) error { return m.cfg.Power.KeepOff(ctx, c.VM) }
+	}
+	// A new document ends a restart. A revert may still put one into the log before its cancellation arrives.
+	mayRestart := m.cfg.Activity.Ask(activity.Request{Command: "stop", VM: c.VM}).Verdict == activity.Cancel
+	var stored guest.ShutdownTime
+	n.Read(key, &stored)
+	if r.ShutdownSeconds == nil && !mayRestart {
+		switch {
+		case stored.Seconds == nil:
+			return p, nil
+		case c.Off: // the stored time belongs to the present stop, and must not apply to a guest that was started meanwhile
+			p.order.Expect = c.Gen
+			return p, nil
+		}
+	}
+	writeTime := func() model.Order {
+		return n.Write(key, guest.ShutdownTime{Seconds: r.ShutdownSeconds, Gen: n.Pool().VM(c.VM).Gen})
+	}
+	if r.ShutdownSeconds != nil && m.cfg.Inventory.Unsettled(&c).Has(c.Primary) && !r.UntilBoot {
+		p.order = writeTime()
+		return p, nil
+	}
+	p.prepare = func(ctx context.Context) error {
+		return n.Rewrite(ctx, func() (model.Order, error) { return writeTime(), nil })
+	}
+	if c.Off && n.Moot(&p.order) && mayRestart {
+		return p, nil // it is off only for the moment
+	}
+	return p, m.precheck(p)
+}
+
+// shutdownTime returns how long a command allows a guest to shut down, which may be guest.NoShutdownLimit.
+func (m *core) shutdownTime(r request, id model.VMID) time.Duration {
+	if r.ShutdownSeconds != nil {
+		return time.Duration(*r.ShutdownSeconds) * time.Second
+	}
+	return m.defaultShutdownTime(id)
+}
+
+func (m *core) defaultShutdownTime(id model.VMID) time.Duration {
+	return cmp.Or(m.cfg.Placement.ShutdownTimeout(id), guest.NoShutdownLimit)
+}
+
+// describeShutdown returns a sentence about a guest that has some time to shut down.
+func describeShutdown(vm string, limit time.Duration) string {
+	switch limit {
+	case 0:
+		return vm + " is powered off without a shutdown."
+	case guest.NoShutdownLimit:
+		return vm + " shuts down."
+	}
+	return fmt.Sprintf("%s shuts down, and is powered off if that takes more than %s.", vm, describeLimit(limit))
+}
+
+func describeLimit(limit time.Duration) string {
+	if limit == time.Minute {
+		return "a minute"
+	}
+	return events.Duration(limit)
+}
+
+func (m *powerCommands) stopImpact(r request, p *plan) string {
+	return describeShutdown(p.vm, m.shutdownTime(r, p.order.VM)) + " Its clients lose it until it is started again."
+}

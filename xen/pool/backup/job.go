@@ -1,0 +1,267 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"holdfast/engine/model"
+	"holdfast/xen/api"
+	"holdfast/xen/core/events"
+	"holdfast/xen/pool/operations"
+	"holdfast/xen/pool/policyfile"
+)
+
+// abandonAfter is how long a cancelled job waits for its destination. Nothing interrupts a system call on a share that hangs.
+const abandonAfter = 5 * time.Second
+
+// errRescheduled cancels a job whose VM has another destination by now, or none.
+var errRescheduled = errors.New("its schedule has changed")
+
+var errGone = errors.New("the VM is gone")
+
+// job is one attempt at a backup. It runs outside the loop, as do all functions of this file.
+type job struct {
+	series
+	number model.VMID
+	last   time.Time
+	state  *state // belongs to the loop
+	host   string
+	zone   *time.Location
+	mounts []Mount // of all VMs
+
+	ctx    context.Context
+	cancel context.CancelCauseFunc
+	// operation begins the job's record at its first call, so that a VM that is not ready leaves none.
+	operation func() *operations.Record
+	progress  func(percent uint32)
+	// retried is the record of the failed attempt that this one repeats, and continues; nil for the first one.
+	retried *operations.Record
+	// calls are those of the destination, which stays busy until even an abandoned one has returned.
+	calls sync.WaitGroup
+}
+
+// result is what a destination has made of a backup.
+type result struct {
+	evidence
+	destination   destination // as it was when the backup began
+	instant       time.Time
+	bytes         int64
+	mount         Mount // zero for a command
+	byDestination bool  // an error is the destination's, and not the VM's
+}
+
+// attempt makes one backup, and records the outcome.
+func (s *Scheduler) attempt(j *job) {
+	defer j.cancel(nil)
+	j.operation = sync.OnceValue(func() *operations.Record { return s.beginOperation(j) })
+	j.progress = func(percent uint32) {
+		j.operation().SetPercent(percent)
+		s.node.Post(func() {
+			if j.state.running == j {
+				j.state.percent = &percent
+			}
+		})
+	}
+	stored, err := callDestination(j, func() (result, error) { return s.store(j) })
+	switch {
+	case s.node.Context().Err() != nil:
+	case err == nil:
+		s.succeeded(j, stored)
+	case errors.Is(err, ErrNotNow):
+		s.node.Post(func() { j.state.retryAt = time.Now().Add(2 * checkInterval) }) // lets the other VMs go first
+	case j.ctx.Err() != nil:
+		s.cancelled(j)
+	default:
+		s.failed(j, stored, err)
+	}
+	s.node.Post(func() { j.state.running, j.state.percent = nil, nil })
+	j.calls.Wait()
+	s.node.Post(func() { delete(s.busy, j.To) })
+}
+
+func (s *Scheduler) beginOperation(j *job) *operations.Record {
+	record := j.retried
+	if record == nil || !record.Retry() {
+		record = s.cfg.Operations.Begin(operations.Spec{
+			Command: "backup", Action: "back up " + j.vm + " to " + j.To, Author: "schedule", VM: j.vm, Role: api.Admin,
+		})
+	}
+	ctx := record.Cancellable(j.ctx)
+	context.AfterFunc(ctx, func() { j.cancel(context.Cause(ctx)) })
+	return record
+}
+
+// callDestination returns the result of a call, unless that still hangs some time after the job was cancelled.
+func callDestination[T any](j *job, call func() (T, error)) (T, error) {
+	var value, none T
+	done := make(chan error, 1)
+	j.calls.Go(func() {
+		var err error
+		value, err = call()
+		done <- err
+	})
+	select {
+	case err := <-done:
+		return value, err
+	case <-j.ctx.Done():
+	}
+	select {
+	case err := <-done:
+		return value, err
+	case <-time.After(abandonAfter):
+		return none, context.Cause(j.ctx)
+	}
+}
+
+// store writes a backup to its destination.
+func (s *Scheduler) store(j *job) (r result, err error) {
+	d, err := s.cfg.Destinations.find(j.To)
+	if err != nil {
+		return result{byDestination: true}, err
+	}
+	r.destination, j.root = destinationOf(d.Destination), d.root
+	checkMounted := func() (err error) {
+		if d.Folder != "" {
+			r.mount, err = d.checkMounted(j.host, j.mounts)
+		}
+		return err
+	}
+	to := &lazyUpload{begin: func() (upload, error) {
+		j.progress(0)
+		if err := checkMounted(); err != nil {
+			return nil, err
+		}
+		return r.destination.begin(j.ctx, j.series)
+	}}
+	to.admit = func() error { return s.cfg.Destinations.checkReserve(d) }
+	defer to.close()
+	r.instant, err = s.cfg.Write(j.ctx, j.vm, to, j.progress)
+	if err == nil {
+		to.err = checkMounted() // it may have been unmounted just before the file was created
+	}
+	if err == nil && to.err == nil {
+		r.evidence, to.err = to.commit(r.instant)
+	}
+	r.bytes, r.byDestination = to.bytes, to.err != nil
+	return r, cmp.Or(to.err, err)
+}
+
+func (s *Scheduler) succeeded(j *job, stored result) {
+	text := fmt.Sprintf("Backed up %s to %s: %s.", j.vm, j.To, api.Size(stored.bytes))
+	defer j.operation().Succeed(text)
+
+	var schedule policyfile.Schedule
+	var notPruned string
+	recorded := s.update(j, func(r *Record) {
+		r.Last = Stored{Time: stored.instant.UTC(), Bytes: stored.bytes, To: j.To, Host: j.host, Verified: stored.verified}
+		r.Failure, r.NoRetry = "", Attempt{}
+		if stored.verified {
+			r.Verified = time.Now().UTC()
+		}
+		if stored.mount != (Mount{}) {
+			r.rememberMount(stored.mount)
+		}
+		j.state.failures, j.state.percent = 0, nil
+		schedule = s.cfg.Placement.Policies().Schedule(s.node.DefinedName(j.number))
+		notPruned = r.NotPruned
+	})
+	if !recorded {
+		return
+	}
+	s.cfg.Metrics.Backup(j.vm, true, stored.instant)
+	s.cfg.Events.Say(events.BackupStored, j.vm, "", j.host, api.Time(stored.instant), j.To, api.Size(stored.bytes))
+	if schedule == j.Schedule { // otherwise more may have to be kept now
+		s.prune(j, stored, notPruned)
+	}
+}
+
+// prune deletes the backups that a new one replaces. recorded is the present Record.NotPruned.
+func (s *Scheduler) prune(j *job, stored result, recorded string) {
+	err := stored.doubt
+	if err == nil {
+		_, err = callDestination(j, func() (struct{}, error) {
+			return struct{}{}, stored.destination.prune(j.ctx, j.series, stored.instant.In(j.zone))
+		})
+	}
+	if j.ctx.Err() != nil {
+		return
+	}
+	failure := ""
+	if err != nil {
+		reason := strings.TrimSuffix(events.Reason(err), ".")
+		failure = fmt.Sprintf("%s on %s: %s", j.To, j.host, reason)
+		s.cfg.Events.Say(events.BackupPruneFailed, j.vm, "", j.host, j.To, reason)
+	}
+	if failure != recorded {
+		s.update(j, func(r *Record) { r.NotPruned = failure })
+	}
+}
+
+// cancelled ends a job that an operator has cancelled, directly or by changing the schedule.
+func (s *Scheduler) cancelled(j *job) {
+	rescheduled := errors.Is(context.Cause(j.ctx), errRescheduled)
+	if rescheduled {
+		j.operation().Cancel(errRescheduled.Error())
+	}
+	j.operation().Fail("The backup of " + j.vm + " was cancelled.")
+	if !rescheduled {
+		s.update(j, func(r *Record) { r.NoRetry = Attempt{Time: time.Now().UTC(), To: j.To} })
+	}
+}
+
+// failed plans the next attempt. A backup that only a reboot or a move of its VM has interrupted is no reason for an alert, so that
+// kind of failure is recorded only if it repeats.
+func (s *Scheduler) failed(j *job, attempt result, err error) {
+	_, unproven := errors.AsType[unprovenError](err)
+	s.cfg.Metrics.Backup(j.vm, false, time.Time{})
+	var failures int
+	if s.node.Do(func() {
+		j.state.failed = nil
+		if !unproven {
+			j.state.failed = j
+			j.state.retryAt = time.Now().Add(min(firstRetry<<min(j.state.failures, 10), lastRetry, j.Every))
+		}
+		j.state.failures++
+		failures = j.state.failures
+	}) != nil {
+		return
+	}
+	reason := strings.TrimSuffix(events.Reason(err), ".")
+	defer j.operation().Fail(fmt.Sprintf("The backup of %s was not stored in %s: %s.", j.vm, j.To, reason))
+	if !attempt.byDestination && failures == 1 {
+		s.cfg.Events.Say(events.BackupInterrupted, j.vm, "", reason)
+		return
+	}
+	s.cfg.Events.Say(events.BackupNotStored, j.vm, "", j.host, j.To, reason)
+	s.update(j, func(r *Record) {
+		if !r.Since.IsZero() && r.Last.Time.Equal(j.last) { // or it is off, or the VM's next host has made the backup
+			r.Failure = fmt.Sprintf("%s on %s: %s", j.To, j.host, reason)
+			if unproven {
+				r.NoRetry = Attempt{Time: attempt.instant.UTC(), To: j.To}
+			}
+		}
+	})
+}
+
+// update changes a job's record, however long the pool cannot decide. It returns false if the VM is gone, or the daemon ends. change
+// runs in the loop; update does not.
+func (s *Scheduler) update(j *job, change func(*Record)) bool {
+	for {
+		err := s.node.Rewrite(s.node.Context(), func() (model.Order, error) {
+			r := Read(s.node, j.number)
+			if r.ID != j.id {
+				return model.Order{}, errGone
+			}
+			change(&r)
+			return s.node.Write(recordKey(j.number), r), nil
+		})
+		if err == nil || errors.Is(err, errGone) || !s.node.Sleep(checkInterval) {
+			return err == nil
+		}
+	}
+}

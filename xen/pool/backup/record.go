@@ -1,0 +1,103 @@
+package backup
+
+import (
+	"time"
+
+	"holdfast/engine/model"
+	"holdfast/engine/pool"
+	"holdfast/xen/core/node"
+	"holdfast/xen/pool/policyfile"
+)
+
+// Record is a VM's document about its scheduled backups.
+type Record struct {
+	// ID is random, and marks the backups of this VM. Another VM of the same name, here or in another pool, has another one.
+	ID string `json:"id"`
+	// Since is when the schedule was turned on; zero: it is off.
+	Since time.Time `json:"since,omitzero"`
+	// Last is the newest backup.
+	Last Stored `json:"last,omitzero"`
+	// Failure says why no later one was stored; empty: nothing is known to be wrong.
+	Failure string `json:"failure,omitempty"`
+	// Verified is when a backup was last read back and checked; zero: never.
+	Verified time.Time `json:"verified,omitzero"`
+	// NotPruned says why the backups before Last were not deleted, in the form of Failure.
+	NotPruned string `json:"notPruned,omitempty"`
+	// NoRetry is the last attempt, if it was cancelled or lacks only evidence. It is not repeated before the schedule's next time.
+	NoRetry Attempt `json:"noRetry,omitzero"`
+	// Mounts are those of the folders that were used last, the oldest first.
+	Mounts []Mount `json:"mounts,omitempty"`
+}
+
+// Attempt says when a backup to a destination was attempted.
+type Attempt struct {
+	Time time.Time `json:"time"`
+	To   string    `json:"to"`
+}
+
+// Stored describes a backup that its destination has accepted.
+type Stored struct {
+	Time  time.Time `json:"time"` // the instant that its disks show
+	Bytes int64     `json:"bytes"`
+	To    string    `json:"to"`
+	Host  string    `json:"host"`
+	// Verified says that it was read back, and matched its checksum.
+	Verified bool `json:"verified,omitempty"`
+}
+
+func recordKey(vm model.VMID) model.DocumentKey {
+	return model.DocumentKey{VM: vm, Number: node.DocumentBackups}
+}
+
+// Read returns a VM's record, which is zero if the VM has never had a schedule.
+func Read(n node.Documents, vm model.VMID) (r Record) {
+	n.Read(recordKey(vm), &r)
+	return r
+}
+
+const (
+	// minGrace is the least time for which a backup may be late, so that a short interval outlasts a failover.
+	minGrace = 5 * time.Minute
+	// maxSkew is how far in the future the last backup may be before its time counts as that of a wrong clock.
+	maxSkew = time.Hour
+)
+
+// Next returns when the next backup is due. A time that is not after now means at once.
+func (r Record) Next(s policyfile.Schedule, now time.Time) time.Time {
+	to, last := r.Last.To, r.Last.Time
+	if r.NoRetry.To == s.To {
+		to, last = r.NoRetry.To, r.NoRetry.Time
+	}
+	if to != s.To || last.Sub(now) > maxSkew {
+		return now
+	}
+	return s.After(last.In(now.Location()))
+}
+
+// Overdue reports whether there has been no backup for one and a half intervals. The half is the time for making one.
+func (r Record) Overdue(s policyfile.Schedule, now time.Time) bool {
+	limit := s.Every + max(s.Every/2, minGrace)
+	return s.To != "" && !r.Since.IsZero() && now.Sub(r.Since).Abs() > limit && now.Sub(r.Last.Time).Abs() > limit
+}
+
+// Possible reports whether a VM has disks that can be backed up.
+func Possible(n *node.Node, c *pool.Config) bool {
+	definition, _ := n.Definition(c.VM)
+	return definition.Disks != nil && !c.Shared
+}
+
+// Host returns the host that backs up a VM. For one that is off, that is the first of some candidates that has all of its data.
+func Host(c *pool.Config, candidates ...model.NodeID) model.NodeID {
+	if !c.Off {
+		return c.Primary
+	}
+	if c.Level == model.LevelFT { // the secondary may lack the last writes of the shutdown
+		candidates = nil
+	}
+	for _, id := range append(candidates, c.Primary) {
+		if c.InSync.Has(id) {
+			return id
+		}
+	}
+	return c.InSync.First()
+}

@@ -1,0 +1,131 @@
+package policyfile
+
+import (
+	"cmp"
+	"maps"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"holdfast/xen/member/setting"
+)
+
+const (
+	keyBackupTo    = "backup-to"
+	keyBackupEvery = "backup-every"
+	keyBackupAt    = "backup-at"
+	keyBackupKeep  = "backup-keep"
+
+	day = 24 * time.Hour
+)
+
+// Schedule says when and where a VM is backed up.
+type Schedule struct {
+	To    string        // the name of a destination; empty: the schedule is off
+	Every time.Duration // less than a day, or whole days
+	At    string        // a time of day, as 02:00
+	Keep  int           // at least 1
+}
+
+// Schedule returns that of a VM: its own settings, else those of its group, else the defaults.
+func (p *Policies) Schedule(vm string) Schedule {
+	own := p.VMs[vm]
+	return scheduleOf(own, p.Groups[own[keyGroup]])
+}
+
+// GroupSchedule returns what the VMs of a group inherit.
+func (p *Policies) GroupSchedule(group string) Schedule { return scheduleOf(nil, p.Groups[group]) }
+
+// HasBackupChoice reports whether a VM or its group sets backup-to, be it to off.
+func (p *Policies) HasBackupChoice(vm string) bool { return p.setsForVM(vm, keyBackupTo) }
+
+// HasHalfSchedule reports whether the policies say when to back up a VM or what to keep, but neither where to nor that it is off.
+func (p *Policies) HasHalfSchedule(vm string) bool {
+	return p.setsForVM(vm, keyBackupEvery, keyBackupAt, keyBackupKeep) && !p.HasBackupChoice(vm)
+}
+
+// UsesDestination reports whether a VM or group has a name as its backup-to.
+func (p *Policies) UsesDestination(name string) bool {
+	return slices.ContainsFunc(p.ofVMsAndGroups(), func(s Settings) bool { return s[keyBackupTo] == name })
+}
+
+// ResolveOff replaces the words that people use for backup-to=off, unless they name a destination. It returns them, sorted.
+func (p *Policies) ResolveOff(isDestination func(name string) bool) (replaced []string) {
+	for _, s := range p.ofVMsAndGroups() {
+		word := s[keyBackupTo]
+		isSynonym := word != "off" && slices.Contains([]string{"off", "no", "none", "false"}, strings.ToLower(word))
+		if isSynonym && !isDestination(word) {
+			s[keyBackupTo] = "off"
+			replaced = append(replaced, word)
+		}
+	}
+	slices.Sort(replaced)
+	return slices.Compact(replaced)
+}
+
+func (p *Policies) ofVMsAndGroups() []Settings {
+	return slices.AppendSeq(slices.Collect(maps.Values(p.VMs)), maps.Values(p.Groups))
+}
+
+// setsForVM reports whether a VM or its group has a value for one of some keys.
+func (p *Policies) setsForVM(vm string, keys ...string) bool {
+	own := p.VMs[vm]
+	group := p.Groups[own[keyGroup]]
+	return slices.ContainsFunc(keys, func(key string) bool { return own[key] != "" || group[key] != "" })
+}
+
+func scheduleOf(own, group Settings) Schedule {
+	get := func(key string) string { return cmp.Or(own[key], group[key], setting.Find(setting.VM, key).Default) }
+	s := Schedule{To: get(keyBackupTo), Every: max(duration(get(keyBackupEvery), day), time.Second), At: get(keyBackupAt)}
+	if s.To == "off" {
+		s.To = ""
+	}
+	if s.Keep, _ = strconv.Atoi(get(keyBackupKeep)); s.Keep < 1 { // a value of a later release must delete nothing
+		s.Keep = math.MaxInt16
+	}
+	return s
+}
+
+// History returns how far back the backups reach that are kept. Extra backups must not shorten that.
+func (s Schedule) History() time.Duration {
+	return time.Duration(min(int64(s.Keep-1), math.MaxInt64/int64(s.Every))) * s.Every
+}
+
+// Retains reports whether a backup of some instant is within the history, now that there is a newer one. It counts the times of the
+// schedule between the two, in the zone of newest, because backups begin late and days differ in length.
+func (s Schedule) Retains(instant, newest time.Time) bool {
+	next := instant.In(newest.Location())
+	for range s.Keep {
+		next = s.After(next)
+		if next.After(newest) {
+			return true
+		}
+	}
+	return newest.Sub(instant) <= s.History()
+}
+
+// After returns the first time of the schedule after t, in the zone of t. A day's backups begin At, whatever the day's length. Longer
+// intervals count from a Sunday.
+func (s Schedule) After(t time.Time) time.Time {
+	at, _ := time.Parse("15:04", s.At) // a value of a later release means midnight
+	year, month, today := t.Date()
+	start := func(d int) time.Time { return time.Date(year, month, d, at.Hour(), at.Minute(), 0, 0, t.Location()) }
+	d := today - 1
+	for !start(d).After(t) {
+		d++
+	}
+	if s.Every < day {
+		begin := start(d - 1)
+		if next := begin.Add(t.Sub(begin).Truncate(s.Every) + s.Every); next.Before(start(d)) {
+			return next
+		}
+		return start(d)
+	}
+	sunday := time.Date(2000, time.January, 2, 0, 0, 0, 0, time.UTC)
+	for time.Date(year, month, d, 0, 0, 0, 0, time.UTC).Sub(sunday)%s.Every.Truncate(day) != 0 {
+		d++
+	}
+	return start(d)
+}

@@ -1,0 +1,98 @@
+package campaign
+
+import (
+	"bytes"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"holdfast/xen/disk/archive"
+)
+
+// This file has the backups that operators store in destinations. Each destination is a folder of its name that all hosts share.
+
+// manualInfix is in the name of a backup that no schedule has made.
+const manualInfix = "-manual-"
+
+func (w *world) backupPath(destination, file string) string {
+	return filepath.Join(w.folder, destination, file)
+}
+
+// prepareDestination creates a folder for "destination add".
+func (w *world) prepareDestination(name string) (string, error) {
+	folder := w.backupPath(filepath.Base(name), "")
+	return folder, errors.Join(os.MkdirAll(folder, 0o700), os.WriteFile(filepath.Join(folder, ".holdfast-here"), nil, 0o600))
+}
+
+// manualBackups returns the paths of a VM's, the oldest first. destination is a pattern.
+func (w *world) manualBackups(destination, vm string) []string {
+	paths, _ := filepath.Glob(w.backupPath(destination, vm+"-????????T*"+manualInfix+"*.tar")) // an invalid name has none
+	slices.SortFunc(paths, func(a, b string) int { return strings.Compare(filepath.Base(a), filepath.Base(b)) })
+	return paths
+}
+
+// newestBackup returns the name of the last one that an operator has stored of a VM.
+func (w *world) newestBackup(vm string) (string, error) {
+	paths := w.manualBackups("*", vm)
+	if len(paths) == 0 {
+		return "", errors.New(vm + " has no stored backup")
+	}
+	return filepath.Base(paths[len(paths)-1]), nil
+}
+
+// readBackup returns the disks and the instant of a backup, and demands that it is complete.
+func (w *world) readBackup(path string) (s diskState, instant time.Time) {
+	data, err := os.ReadFile(path)
+	var backup *archive.Reader
+	if err == nil {
+		backup, err = archive.NewReader(bytes.NewReader(data))
+	}
+	var disks [][]byte
+	if err == nil {
+		for _, d := range backup.Manifest.Disks {
+			disks = append(disks, make([]byte, d.Size))
+		}
+		err = backup.Extract(func(disk int, b []byte, at int64) error { copy(disks[disk][at:], b); return nil })
+	}
+	if err != nil {
+		w.violate(RuleStale, "%s is no complete backup: %v", path, err)
+		return nil, instant
+	}
+	s = diskState{}
+	for i, d := range backup.Manifest.Disks {
+		s[d.Name] = w.decodeDisk(path, d.Name, disks[i])
+	}
+	return s, backup.Manifest.Time
+}
+
+// effectOfStoredBackup demands a new file with an instant of the VM.
+func (w *world) effectOfStoredBackup(op *operation) func() bool {
+	destination := op.request.GetStoreBackup().Destination
+	before := len(w.manualBackups(destination, op.Vm))
+	return func() bool {
+		paths := w.manualBackups(destination, op.Vm)
+		if len(paths) <= before {
+			return false
+		}
+		path := paths[len(paths)-1]
+		s, instant := w.readBackup(path)
+		if instant.Before(op.began) {
+			return false // it is another operation's
+		}
+		w.checkInstant(path, s, op, instant)
+		w.storedBackups = append(w.storedBackups, path)
+		return true
+	}
+}
+
+// checkStoredBackups demands that neither retention nor the removal of a destination has deleted one.
+func (w *world) checkStoredBackups() {
+	for _, path := range w.storedBackups {
+		if !exists(path) {
+			w.violate(RuleLost, "the backup %s was deleted", path)
+		}
+	}
+}
