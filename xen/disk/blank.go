@@ -87,7 +87,7 @@ func (c *Copy) compactSums(x uint32) error {
 	if n == 0 {
 		return nil
 	}
-	return errors.Join(c.sums.Compact(first, n), c.sums.digests.Compact(first, n))
+	return c.sums.Compact(first, n)
 }
 
 // openSums opens the checksums of a closed copy for a caller who only reads them.

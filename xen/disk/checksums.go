@@ -120,8 +120,14 @@ func (t *checksums) Cached(first, last int64) bool {
 
 func (t *checksums) writeOut() error { return errors.Join(t.Sums.WriteOut(), t.digests.WriteOut()) }
 
-func (t *checksums) Sync() error {
-	err := errors.Join(t.Sums.Sync(), t.digests.Sync())
+func (t *checksums) Sync() error { return t.synced(errors.Join(t.Sums.Sync(), t.digests.Sync())) }
+
+func (t *checksums) Compact(first, n int64) error {
+	return t.synced(errors.Join(t.Sums.Compact(first, n), t.digests.Compact(first, n)))
+}
+
+// synced follows whatever syncs the tables' files, and returns its error.
+func (t *checksums) synced(err error) error {
 	if err != nil && !errors.Is(err, fs.ErrClosed) { // the kernel may have dropped checksums that have left the ring
 		t.recent.void()
 	}

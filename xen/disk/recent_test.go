@@ -41,6 +41,11 @@ func TestWhichCrashesSpareChecksums(t *testing.T) {
 		require.Error(m.t, m.copy.sums.Sync())
 		m.let(-1)
 	}
+	failCompaction := func(m *machine) {
+		m.let(0)
+		require.Error(m.t, m.copy.sums.Compact(0, 0))
+		m.let(-1)
+	}
 	openWithoutRing := func(m *machine) {
 		defer func(path string) { m.place.Recent = path }(m.place.Recent)
 		m.place.Recent = ""
@@ -57,6 +62,7 @@ func TestWhichCrashesSpareChecksums(t *testing.T) {
 		"reboot, then a crash": {steps{sync, reboot, kill}, false},
 		"failed flush":         {steps{failFlush}, false},
 		"failed table sync":    {steps{overrun, failTableSync}, false},
+		"failed compaction":    {steps{overrun, failCompaction}, false},
 		"another opening":      {steps{openWithoutRing}, false},
 		"overrun":              {steps{overrun}, true},
 		"overrun, then a sync": {steps{overrun, sync}, true},

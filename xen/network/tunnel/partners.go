@@ -1,10 +1,8 @@
 package tunnel
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"net/netip"
 	"sync"
 
 	"github.com/cilium/ebpf"
@@ -22,16 +20,6 @@ const mostTunnels = 1 << 14
 
 // attaching keeps tunnels that open at the same time from each attaching a map.
 var attaching sync.Mutex
-
-// setPartner makes a host the only one whose packets reach the tunnel with a number.
-func setPartner(device int, number uint32, partner netip.Addr) error {
-	partners, err := partnersOn(device)
-	if err != nil {
-		return err
-	}
-	defer partners.Close()
-	return partners.Put(binary.BigEndian.AppendUint32(nil, number<<8), partner.As16()) // as in the headers
-}
 
 // partnersOn returns the map of a device's filter, which it attaches if there is none.
 func partnersOn(device int) (*ebpf.Map, error) {

@@ -11,6 +11,7 @@
 package tunnel
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"net"
@@ -44,9 +45,9 @@ const (
 // It is left to the caller to add it to a bridge of Open vSwitch.
 // An end that leads elsewhere is replaced.
 func (t Tunnel) Open(name string, bridge netlink.Link) (end netlink.Link, made bool, err error) {
-	want, err := t.prepare()
+	want, err := t.device()
 	if err != nil {
-		if old, e := netlink.LinkByName(name); e == nil && isPlain(old) { // it would accept anybody's packets
+		if old, e := netlink.LinkByName(name); e == nil { // it is a plain one, which must not stay
 			err = errors.Join(err, netlink.LinkDel(old))
 		}
 		return nil, false, err
@@ -61,7 +62,7 @@ func (t Tunnel) Open(name string, bridge netlink.Link) (end netlink.Link, made b
 	onSwitch := bridge != nil && want.MasterIndex == 0
 	if old, err := netlink.LinkByName(name); err == nil {
 		if hasEndsOf(old, want) && (onSwitch || old.Attrs().MasterIndex == want.MasterIndex) {
-			return old, false, nil
+			return old, false, t.admitPeer(want)
 		}
 		if err := netlink.LinkDel(old); err != nil {
 			return nil, false, err
@@ -74,14 +75,30 @@ func (t Tunnel) Open(name string, bridge netlink.Link) (end netlink.Link, made b
 		return nil, false, err
 	}
 	_ = disableIPv6(name, "1") // the host itself has nothing to say there
-	if err := netlink.LinkSetUp(end); err != nil {
+	if err = t.admitPeer(want); err == nil {
+		err = netlink.LinkSetUp(end)
+	}
+	if err != nil {
 		return nil, false, errors.Join(err, netlink.LinkDel(end))
 	}
 	return end, true, nil
 }
 
-// prepare admits the other host's packets, and describes this host's end, but for its place among the host's devices.
-func (t Tunnel) prepare() (*netlink.Vxlan, error) {
+// admitPeer lets the other host's packets reach an end. That has to exist, because the kernel then keeps others from having its number.
+func (t Tunnel) admitPeer(end *netlink.Vxlan) error {
+	if !t.Peer.IsValid() {
+		return nil
+	}
+	partners, err := partnersOn(end.VtepDevIndex)
+	if err != nil {
+		return err
+	}
+	defer partners.Close()
+	return partners.Put(binary.BigEndian.AppendUint32(nil, t.Number<<8), t.Peer.As16()) // as in the headers
+}
+
+// device describes this host's end, but for its place among the host's devices.
+func (t Tunnel) device() (*netlink.Vxlan, error) {
 	v := &netlink.Vxlan{LinkAttrs: netlink.NewLinkAttrs(), VxlanId: int(t.Number)}
 	if !t.Peer.IsValid() {
 		v.SrcAddr, v.Group, v.Port, v.Learning = t.Here, t.There, plainPort, true
@@ -91,17 +108,9 @@ func (t Tunnel) prepare() (*netlink.Vxlan, error) {
 	if err != nil {
 		return nil, fmt.Errorf("find %s: %w", Device, err)
 	}
-	if err := setPartner(below.Attrs().Index, t.Number, t.Peer); err != nil {
-		return nil, fmt.Errorf("admit the other host's packets on %s: %w", Device, err)
-	}
 	v.VtepDevIndex, v.SrcAddr, v.Group, v.Port = below.Attrs().Index, t.Self.AsSlice(), t.Peer.AsSlice(), innerPort
 	v.UDP6ZeroCSumTx, v.UDP6ZeroCSumRx = true, true // WireGuard detects damage
 	return v, nil
-}
-
-func isPlain(device netlink.Link) bool {
-	v, is := device.(*netlink.Vxlan)
-	return is && v.VtepDevIndex == 0
 }
 
 // hasEndsOf reports whether a device leads from and to the same places as another one.

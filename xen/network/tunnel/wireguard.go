@@ -40,6 +40,11 @@ func (h *Host) Open(self netip.Addr) (hypervisor.TunnelKey, error) {
 	if err != nil {
 		return hypervisor.TunnelKey{}, fmt.Errorf("add %s (module wireguard): %w", Device, err)
 	}
+	partners, err := partnersOn(device.Attrs().Index) // now, so that a host which cannot filter has its to-do before a NIC fails
+	if err != nil {
+		return hypervisor.TunnelKey{}, fmt.Errorf("filter the packets on %s: %w", Device, err)
+	}
+	defer partners.Close()
 	key, err := setKeyAndPort()
 	if err != nil {
 		return key, fmt.Errorf("configure %s: %w", Device, err)
