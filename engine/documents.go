@@ -6,8 +6,8 @@ import (
 )
 
 // sayDocument tells the runner that the command has written or removed documents.
-func (n *Node) sayDocument(cmd *pool.Command) {
-	for _, write := range cmd.Writes() {
+func (n *Node) sayDocument(change *pool.Change) {
+	for _, write := range change.Writes() {
 		n.sayChanged(write.DocumentKey())
 	}
 }

@@ -69,8 +69,8 @@ func (n *Node) OldCopyOf() model.VMID {
 // forcedStart returns the waiting command to start a VM from the copy here, or nil.
 func (n *Node) forcedStart(vm model.VMID) *logCommand {
 	return find(n.logCommands, func(c *logCommand) bool {
-		forcedHere := c.cmd.Kind == pool.KindStart && c.cmd.Override && c.cmd.Node == n.cfg.ID
-		return forcedHere && c.cmd.VM == vm && !c.inFlight()
+		forcedHere := c.change.Kind == pool.KindStart && c.change.Override && c.change.Node == n.cfg.ID
+		return forcedHere && c.change.VM == vm && !c.inFlight()
 	})
 }
 

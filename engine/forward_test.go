@@ -46,7 +46,7 @@ func TestForwardedCommandEnds(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := leading(t)
-			decide(n, pool.Command{Kind: pool.KindCreate, VM: 7, By: 2, Node: 2, Level: model.LevelHA, Homes: model.Nodes(2, 3)})
+			decide(n, pool.Change{Kind: pool.KindCreate, VM: 7, By: 2, Node: 2, Level: model.LevelHA, Homes: model.Nodes(2, 3)})
 			n.peers[2].incarnation = 1
 			n.order(&model.Order{Kind: model.OrderMigrate, VM: 7, ID: 1})
 			require.EqualValues(t, 2, n.forwarded[0].target)
@@ -63,7 +63,7 @@ func TestForwardedCommandEnds(t *testing.T) {
 func TestForwardedMoveOutlastsAPauseOfItsHost(t *testing.T) {
 	n := leading(t)
 	n.cfg.Timing.SuspectAfter = 10 * time.Second
-	decide(n, pool.Command{Kind: pool.KindCreate, VM: 7, By: 2, Node: 2, Level: model.LevelHA, Homes: model.Nodes(2, 3)})
+	decide(n, pool.Change{Kind: pool.KindCreate, VM: 7, By: 2, Node: 2, Level: model.LevelHA, Homes: model.Nodes(2, 3)})
 	n.peers[2].incarnation = 1
 	n.order(&model.Order{Kind: model.OrderMigrate, VM: 7, ID: 1})
 	n.now = n.now.Add(model.OrderPatience)

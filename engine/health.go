@@ -20,8 +20,8 @@ type troubled struct {
 }
 
 // about returns a command of this node about a part.
-func (n *Node) about(kind pool.Kind, part pool.Part) pool.Command {
-	return pool.Command{Kind: kind, By: n.cfg.ID, Incarnation: n.incarnation, Node: part.Node, VM: part.VM, Component: part.Component}
+func (n *Node) about(kind pool.Kind, part pool.Part) pool.Change {
+	return pool.Change{Kind: kind, By: n.cfg.ID, Incarnation: n.incarnation, Node: part.Node, VM: part.VM, Component: part.Component}
 }
 
 // ruleOf returns the rule for a part, with the mean time between failures that holds for it; 0: none does.
@@ -37,17 +37,17 @@ func (n *Node) ruleOf(part pool.Part) model.Repair {
 // which errs on the side of the component. The fault of one that is never to be put back takes it out of service, and is
 // asked for until it is decided. It reports whether the log was asked, or has not to be.
 func (n *Node) fault(part pool.Part) bool {
-	cmd, rule := n.about(pool.KindFault, part), n.ruleOf(part)
+	change, rule := n.about(pool.KindFault, part), n.ruleOf(part)
 	if rule == (model.Repair{}) || planted.On(planted.FaultsUncounted) {
 		return true
 	}
 	if rule.Mode == model.RepairNever {
 		if _, reported := n.retiring(part); n.member() && !reported {
-			n.submit(&logCommand{operation: n.newOperation(caller{internal: true}, model.Never), cmd: cmd})
+			n.submit(&logCommand{operation: n.newOperation(caller{internal: true}, model.Never), change: change})
 		}
 		return true
 	}
-	return n.decidable() && n.propose(&cmd)
+	return n.decidable() && n.propose(&change)
 }
 
 // outOfService reports whether a part is out of service, or will be as soon as the log has agreed.
@@ -60,10 +60,10 @@ func (n *Node) outOfService(part pool.Part) bool {
 // whether the node was told of no clear since.
 func (n *Node) retiring(part pool.Part) (asked, uncleared bool) {
 	for i := range n.logCommands {
-		switch cmd := &n.logCommands[i].cmd; {
-		case cmd.Kind == pool.KindClear:
+		switch change := &n.logCommands[i].change; {
+		case change.Kind == pool.KindClear:
 			uncleared = false
-		case cmd.Kind == pool.KindFault && cmd.Part() == part:
+		case change.Kind == pool.KindFault && change.Part() == part:
 			asked, uncleared = true, true
 		}
 	}
@@ -78,8 +78,8 @@ func (n *Node) dropFaults(part pool.Part) {
 	}
 	cleared := false
 	n.logCommands = slices.DeleteFunc(n.logCommands, func(c *logCommand) bool {
-		cleared = cleared || c.cmd.Kind == pool.KindClear
-		return !cleared && c.cmd.Kind == pool.KindFault && c.cmd.Part() == part
+		cleared = cleared || c.change.Kind == pool.KindClear
+		return !cleared && c.change.Kind == pool.KindFault && c.change.Part() == part
 	})
 }
 
@@ -88,14 +88,14 @@ func (n *Node) heardAgain(id model.NodeID) {
 	if n.ruleOf(hostPart(id)).Mode == model.RepairNever {
 		n.peers[id].loss.owed = false
 	}
-	n.logCommands = slices.DeleteFunc(n.logCommands, func(c *logCommand) bool { return c.cmd.Kind == pool.KindFault && c.cmd.Part() == hostPart(id) })
+	n.logCommands = slices.DeleteFunc(n.logCommands, func(c *logCommand) bool { return c.change.Kind == pool.KindFault && c.change.Part() == hostPart(id) })
 }
 
 // faulted takes that the log counted a fault. What an earlier life counted is learnt again at
 // the beginning of this one, at no known time, and does not count.
-func (n *Node) faulted(cmd *pool.Command) {
-	part := cmd.Part()
-	if cmd.By == n.cfg.ID && cmd.Incarnation == n.incarnation { // a new life applies the old ones again
+func (n *Node) faulted(change *pool.Change) {
+	part := change.Part()
+	if change.By == n.cfg.ID && change.Incarnation == n.incarnation { // a new life applies the old ones again
 		n.out.Notify(model.NoticeFaultCounted, part.VM, part.Node).Detail = part.Component.String()
 	}
 	if n.now < n.graceUntil {
@@ -137,27 +137,27 @@ func (n *Node) trouble(part pool.Part) *troubled {
 }
 
 // serviced takes that the log took a component out of service, or that an operator cleared it.
-func (n *Node) serviced(cmd *pool.Command) {
+func (n *Node) serviced(change *pool.Change) {
 	kind := model.NoticeRetired
-	if cmd.Kind == pool.KindClear {
+	if change.Kind == pool.KindClear {
 		kind = model.NoticeCleared
-		n.troubles = slices.DeleteFunc(n.troubles, func(t troubled) bool { return cmd.Component == 0 || t.of == cmd.Part() })
+		n.troubles = slices.DeleteFunc(n.troubles, func(t troubled) bool { return change.Component == 0 || t.of == change.Part() })
 	}
 	n.touchAll()
 	for _, t := range n.vms {
-		if cmd.Kind == pool.KindClear && cmd.Component == 0 {
+		if change.Kind == pool.KindClear && change.Component == 0 {
 			t.ClearFailures()
 		}
 		if !t.HasInstance() {
 			t.TellSoon() // whoever waited for this home's word need not wait for the next one
 		}
 	}
-	if cmd.By != n.cfg.ID || cmd.Incarnation != n.incarnation { // an earlier life has told it, and it may be over by now
+	if change.By != n.cfg.ID || change.Incarnation != n.incarnation { // an earlier life has told it, and it may be over by now
 		return
 	}
-	notice := n.out.Notify(kind, cmd.VM, cmd.Node)
-	if cmd.Component != 0 {
-		notice.Detail = cmd.Component.String()
+	notice := n.out.Notify(kind, change.VM, change.Node)
+	if change.Component != 0 {
+		notice.Detail = change.Component.String()
 	}
 }
 

@@ -26,17 +26,17 @@ func (n *Node) keepLease() {
 		return
 	}
 	n.renewAt = n.now.Add(n.cfg.Timing.ProposeEvery)
-	cmd := pool.Command{Kind: pool.KindRenew, By: n.cfg.ID, Incarnation: n.incarnation, Expect: model.Gen(round)}
+	change := pool.Change{Kind: pool.KindRenew, By: n.cfg.ID, Incarnation: n.incarnation, Expect: model.Gen(round)}
 	if n.decidable() {
-		n.propose(&cmd)
+		n.propose(&change)
 	}
 }
 
 // renewed takes a renewal at its place in the log. It counts if everything here that writes to shared storage does so
 // by right at that place. Then nobody had claimed the storage before this node asked for the renewal.
-func (n *Node) renewed(cmd *pool.Command) {
-	n.renewals[cmd.By] = n.now
-	if cmd.By != n.cfg.ID || cmd.Incarnation != n.incarnation {
+func (n *Node) renewed(change *pool.Change) {
+	n.renewals[change.By] = n.now
+	if change.By != n.cfg.ID || change.Incarnation != n.incarnation {
 		return
 	}
 	for _, t := range n.vms {
@@ -44,7 +44,7 @@ func (n *Node) renewed(cmd *pool.Command) {
 			return
 		}
 	}
-	if n.lease.Granted(uint64(cmd.Expect), &n.out) {
+	if n.lease.Granted(uint64(change.Expect), &n.out) {
 		n.touchShared()
 	}
 }

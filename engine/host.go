@@ -72,9 +72,9 @@ func (h host) LiveMoves() (count int) {
 	return count
 }
 
-func (h host) Propose(cmd *pool.Command) {
+func (h host) Propose(change *pool.Change) {
 	if h.decidable() {
-		h.propose(cmd)
+		h.propose(change)
 	}
 }
 

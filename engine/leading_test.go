@@ -20,15 +20,15 @@ func leading(t *testing.T) *Node {
 		n.Step(n.wakeAt, &model.Event{Kind: model.EventWake})
 	}
 	require.True(t, n.decidable())
-	decide(n, pool.Command{Kind: pool.KindJoin, By: 1, Node: 2})
-	decide(n, pool.Command{Kind: pool.KindJoin, By: 1, Node: 3})
+	decide(n, pool.Change{Kind: pool.KindJoin, By: 1, Node: 2})
+	decide(n, pool.Change{Kind: pool.KindJoin, By: 1, Node: 3})
 	n.out.Reset()
 	return n
 }
 
 // decide has the log decide a command.
-func decide(n *Node, cmd pool.Command) {
-	_ = n.log.Propose(cmd.Encode()) // it leads
+func decide(n *Node, change pool.Change) {
+	_ = n.log.Propose(change.Encode()) // it leads
 	n.logBusy = true
 	n.drain()
 }
@@ -47,11 +47,11 @@ func settle(t *testing.T, n *Node) {
 }
 
 // learn has the node learn by a snapshot what was decided after before was taken, when the log has gone on since.
-func learn(t *testing.T, n *Node, before []byte, decided ...pool.Command) {
+func learn(t *testing.T, n *Node, before []byte, decided ...pool.Change) {
 	state, err := pool.Restore(before)
 	require.NoError(t, err)
-	for _, cmd := range decided {
-		require.NoError(t, state.Apply(state.Applied()+1, cmd).Refused)
+	for _, change := range decided {
+		require.NoError(t, state.Apply(state.Applied()+1, change).Refused)
 	}
 	require.LessOrEqual(t, state.Applied(), n.pool.Applied())
 	n.restore(state.Snapshot())
@@ -60,7 +60,7 @@ func learn(t *testing.T, n *Node, before []byte, decided ...pool.Command) {
 // goOn lets the log go on without a change to anything.
 func goOn(n *Node) {
 	for range 10 {
-		decide(n, pool.Command{Kind: pool.KindRenew, By: 1, Incarnation: 9})
+		decide(n, pool.Change{Kind: pool.KindRenew, By: 1, Incarnation: 9})
 	}
 }
 
@@ -88,5 +88,5 @@ func said(n *Node) (reasons []string) {
 
 // protect has VM 7 protected, with this node as its primary.
 func protect(n *Node, level model.Level) {
-	decide(n, pool.Command{Kind: pool.KindCreate, VM: 7, By: 2, Node: 1, Level: level, Homes: model.Nodes(1, 2)})
+	decide(n, pool.Change{Kind: pool.KindCreate, VM: 7, By: 2, Node: 1, Level: level, Homes: model.Nodes(1, 2)})
 }

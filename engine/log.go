@@ -45,43 +45,43 @@ func (n *Node) greetLeader() {
 }
 
 func (n *Node) apply(index uint64, data []byte) {
-	cmd, err := pool.Decode(data)
+	change, err := pool.Decode(data)
 	if err != nil {
 		n.outgrow(err)
 	}
 	if n.outgrown != nil {
 		return // the state is that before what cannot be read
 	}
-	if planted.On(planted.NoCompareAndSwap) && cmd.Kind.ForVM() {
-		cmd.Expect = n.pool.VM(cmd.VM).Gen
+	if planted.On(planted.NoCompareAndSwap) && change.Kind.ForVM() {
+		change.Expect = n.pool.VM(change.VM).Gen
 	}
-	before, retired := n.pool.Members(), n.pool.Retired(cmd.Part())
-	result := n.pool.Apply(index, cmd)
-	n.membersChanged(before, &cmd)
-	if cmd.By == n.cfg.ID && cmd.Incarnation == n.incarnation {
-		n.resolveFromEntry(&cmd, result.Refused)
+	before, retired := n.pool.Members(), n.pool.Retired(change.Part())
+	result := n.pool.Apply(index, change)
+	n.membersChanged(before, &change)
+	if change.By == n.cfg.ID && change.Incarnation == n.incarnation {
+		n.resolveFromEntry(&change, result.Refused)
 	}
-	n.dropFaults(cmd.Part())
+	n.dropFaults(change.Part())
 	if before.All().Has(n.cfg.ID) && !n.member() {
 		n.abandonLogCommands()
 	}
 	n.wakeLogCommands()
 	if result.OK {
-		n.sayDocument(&cmd)
-		switch cmd.Kind {
+		n.sayDocument(&change)
+		switch change.Kind {
 		case pool.KindFault:
-			n.faulted(&cmd)
+			n.faulted(&change)
 		case pool.KindRepair:
 			n.touchAll()
 		}
-		if cmd.Kind == pool.KindClear || !retired && n.pool.Retired(cmd.Part()) {
-			n.serviced(&cmd)
+		if change.Kind == pool.KindClear || !retired && n.pool.Retired(change.Part()) {
+			n.serviced(&change)
 		}
 	}
 	n.syncVMs()
-	n.relyOn(&cmd)
-	if cmd.Kind == pool.KindRenew && result.OK {
-		n.renewed(&cmd)
+	n.relyOn(&change)
+	if change.Kind == pool.KindRenew && result.OK {
+		n.renewed(&change)
 	}
 }
 
@@ -175,8 +175,8 @@ func (n *Node) decidable() bool {
 }
 
 // propose asks the log for cmd and reports whether it has a leader.
-func (n *Node) propose(cmd *pool.Command) bool {
-	asked := n.log.Propose(cmd.Encode()) == nil
+func (n *Node) propose(change *pool.Change) bool {
+	asked := n.log.Propose(change.Encode()) == nil
 	n.logBusy = n.logBusy || asked
 	return asked
 }

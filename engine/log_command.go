@@ -18,8 +18,8 @@ import (
 // which they were proposed, and a duplicate that arrives late changes nothing.
 type logCommand struct {
 	operation
-	cmd      pool.Command // what the caller wants
-	proposal pool.Command // cmd as it was proposed; zero while the command waits
+	change   pool.Change // what the caller wants
+	proposal pool.Change // cmd as it was proposed; zero while the command waits
 
 	trimBy model.Time // see vm.VM.Trimmed
 
@@ -38,20 +38,22 @@ var (
 func (c *logCommand) inFlight() bool { return c.proposal.Kind != 0 }
 
 // needsPlacement reports whether the command creates a VM and leaves the choice of its hosts to this member.
-func (c *logCommand) needsPlacement() bool { return c.cmd.Kind == pool.KindCreate && c.cmd.Homes == 0 }
+func (c *logCommand) needsPlacement() bool {
+	return c.change.Kind == pool.KindCreate && c.change.Homes == 0
+}
 
 // conflictsWith reports whether both commands change one VM's level, or both its recovery copy. The later one must not overtake the other.
 func (c *logCommand) conflictsWith(other *logCommand) bool {
-	level := c.cmd.Kind == pool.KindLevel && other.cmd.Kind == pool.KindLevel
-	recovery := c.cmd.Kind.Recovery() && other.cmd.Kind.Recovery()
-	return (level || recovery) && c.cmd.VM == other.cmd.VM
+	level := c.change.Kind == pool.KindLevel && other.change.Kind == pool.KindLevel
+	recovery := c.change.Kind.Recovery() && other.change.Kind.Recovery()
+	return (level || recovery) && c.change.VM == other.change.VM
 }
 
 // submit queues a command. It replaces the waiting commands whose effect it would only undo.
 func (n *Node) submit(c *logCommand) {
 	for _, earlier := range slices.Clone(n.logCommands) {
-		removesCopy := c.cmd.Kind == pool.KindRemoveRecovery && earlier.cmd.Kind == pool.KindAddRecovery
-		undoes := c.conflictsWith(earlier) && (c.cmd.Kind == pool.KindLevel || removesCopy)
+		removesCopy := c.change.Kind == pool.KindRemoveRecovery && earlier.change.Kind == pool.KindAddRecovery
+		undoes := c.conflictsWith(earlier) && (c.change.Kind == pool.KindLevel || removesCopy)
 		if undoes && !earlier.inFlight() {
 			n.logCommands.finish(n, earlier, obstacle{Code: model.CodeReplaced, Why: "a later operation has replaced it"})
 		}
@@ -86,35 +88,35 @@ func (n *Node) proposeWhenReady(c *logCommand) (lifecycle.State, obstacle) {
 	case c.consentOnly:
 		return lifecycle.Finished, obstacle{Code: model.CodeInvalid, Why: "the pool has quorum again, and the copy on this host cannot be used"}
 	}
-	cmd, reason := n.buildProposal(c)
+	change, reason := n.buildProposal(c)
 	if reason != none {
 		return lifecycle.Finished, reason
 	}
-	if !n.propose(&cmd) {
+	if !n.propose(&change) {
 		return lifecycle.Waiting, noMajority
 	}
-	if changesVM(cmd.Kind) && !cmd.Kind.Recovery() {
-		notice := n.out.Notify(model.NoticeProposed, cmd.VM, cmd.Node)
-		notice.Gen, notice.Detail = cmd.Expect, cmd.Kind.String()
+	if changesVM(change.Kind) && !change.Kind.Recovery() {
+		notice := n.out.Notify(model.NoticeProposed, change.VM, change.Node)
+		notice.Gen, notice.Detail = change.Expect, change.Kind.String()
 	}
-	c.proposal = cmd
+	c.proposal = change
 	return lifecycle.InFlight, none
 }
 
 // proposeAgain repeats a proposal, which may have been lost with a leader. After the deadline it proposes an empty entry with the same
 // sequence number instead. The log accepts whichever of the two comes first, and so settles the outcome.
 func (n *Node) proposeAgain(c *logCommand) (lifecycle.State, obstacle) {
-	cmd := c.proposal
+	change := c.proposal
 	if c.Expired(n.now) {
-		if cmd.OrderNumber() == 0 { // older formats have no sequence number, and cannot be withdrawn
+		if change.OrderNumber() == 0 { // older formats have no sequence number, and cannot be withdrawn
 			return lifecycle.Finished, vm.OutcomeUnknown
 		}
-		cmd = cmd.Void()
+		change = change.Void()
 	}
 	// A member that forwarded the command watches the deadline itself.
 	reportsTimeout := c.caller.remote == nil && !c.timeoutReported
 	if n.decidable() {
-		n.propose(&cmd)
+		n.propose(&change)
 	} else if c.Expired(n.now) && reportsTimeout {
 		c.timeoutReported = true
 		n.notifyCaller(c.caller, model.NoticeWaits, mayCommit)
@@ -128,10 +130,10 @@ const exposedGrace = 2 * time.Second
 
 // waitsFor returns what keeps a command from being proposed now, and may go away by itself.
 func (n *Node) waitsFor(c *logCommand) obstacle {
-	cmd, cfg := c.cmd, n.pool.VM(c.cmd.VM)
-	cmd.Expect = cfg.Gen
+	change, cfg := c.change, n.pool.VM(c.change.VM)
+	change.Expect = cfg.Gen
 	earlier := n.logCommands[:slices.Index(n.logCommands, c)]
-	growsRunningVM := cmd.Kind == pool.KindGrow && !cfg.Off && !c.regrows
+	growsRunningVM := change.Kind == pool.KindGrow && !cfg.Off && !c.regrows
 	switch {
 	case !n.member():
 		return noMember
@@ -139,14 +141,14 @@ func (n *Node) waitsFor(c *logCommand) obstacle {
 		return noMajority
 	case slices.ContainsFunc(earlier, c.conflictsWith):
 		return obstacle{Code: model.CodeBusy, Why: "an earlier operation on the VM is pending; try again"}
-	case cmd.Kind == pool.KindLevel, growsRunningVM:
+	case change.Kind == pool.KindLevel, growsRunningVM:
 		// Both may leave this host with the only copy in sync. A command that the log would refuse need not wait for that.
-		if _, err := n.pool.Check(cmd); err == nil {
+		if _, err := n.pool.Check(change); err == nil {
 			return n.readyToBeAlone(c)
 		}
-	case cmd.Kind.Recovery():
-		cmd.Relaxed = n.pool.NeedsRelaxed(&cmd) && !c.InGracePeriod(n.now, exposedGrace)
-		if _, err := n.pool.Check(cmd); isAny(err, pool.ErrUnknownVM, pool.ErrExposed) && !n.inEffect(&cmd) {
+	case change.Kind.Recovery():
+		change.Relaxed = n.pool.NeedsRelaxed(&change) && !c.InGracePeriod(n.now, exposedGrace)
+		if _, err := n.pool.Check(change); isAny(err, pool.ErrUnknownVM, pool.ErrExposed) && !n.inEffect(&change) {
 			return vm.Because(err)
 		}
 	}
@@ -158,11 +160,11 @@ const trimPoll = 10 * time.Millisecond
 
 // readyToBeAlone returns what keeps the VM of a command from going on with the copy here alone.
 func (n *Node) readyToBeAlone(c *logCommand) obstacle {
-	t := n.vm(c.cmd.VM)
+	t := n.vm(c.change.VM)
 	if !t.CanBeAlone() {
 		return obstacle{Code: model.CodeNotProtected, Why: "the VM does not run on a copy of its own that is in sync; wait until it does"}
 	}
-	dropsCopy := c.cmd.Kind == pool.KindLevel && (t.Config().Level == model.LevelFT || c.cmd.Level == model.LevelNone)
+	dropsCopy := c.change.Kind == pool.KindLevel && (t.Config().Level == model.LevelFT || c.change.Level == model.LevelNone)
 	if n.list(t); dropsCopy && !t.Trimmed(&c.trimBy) {
 		c.retryAt = n.now.Add(trimPoll)
 		return obstacle{Code: model.CodeBusy, Why: "the VM's disks are being flushed; try again"}
@@ -171,46 +173,46 @@ func (n *Node) readyToBeAlone(c *logCommand) obstacle {
 }
 
 // buildProposal completes a command from the pool's current state.
-func (n *Node) buildProposal(c *logCommand) (pool.Command, obstacle) {
-	cmd, cfg := c.cmd, n.pool.VM(c.cmd.VM)
+func (n *Node) buildProposal(c *logCommand) (pool.Change, obstacle) {
+	change, cfg := c.change, n.pool.VM(c.change.VM)
 	if c.needsPlacement() {
-		if reason := n.chooseHomes(&cmd); reason != none {
-			return cmd, reason
+		if reason := n.chooseHomes(&change); reason != none {
+			return change, reason
 		}
 	}
-	if (changesVM(cmd.Kind) || cmd.Kind == pool.KindForget) && !c.pinned {
-		cmd.Expect = cfg.Gen // the operator wants the result, whatever has happened to the VM meanwhile
+	if (changesVM(change.Kind) || change.Kind == pool.KindForget) && !c.pinned {
+		change.Expect = cfg.Gen // the operator wants the result, whatever has happened to the VM meanwhile
 	}
-	if cmd.Kind == pool.KindLevel {
-		cmd.KeepCopy = cfg.CanKeepCopy(cmd.Level)
+	if change.Kind == pool.KindLevel {
+		change.KeepCopy = cfg.CanKeepCopy(change.Level)
 	}
-	cmd.Relaxed = n.pool.NeedsRelaxed(&cmd)
+	change.Relaxed = n.pool.NeedsRelaxed(&change)
 	// The log then refuses the command if a name or device that it acquires belongs to another VM by that time.
-	cmd.Exclusive = len(n.pool.Acquired(&cmd)) > 0
+	change.Exclusive = len(n.pool.Acquired(&change)) > 0
 	n.lastProposed++
-	if cmd.Kind.Numbered() {
-		cmd.Expect = model.Gen(n.lastProposed)
+	if change.Kind.Numbered() {
+		change.Expect = model.Gen(n.lastProposed)
 	} else {
-		cmd.Order = n.lastProposed
+		change.Order = n.lastProposed
 	}
-	return cmd, none
+	return change, none
 }
 
 // changesVM reports whether commands of a kind give an existing VM its next generation.
 func changesVM(kind pool.Kind) bool { return kind.ForVM() && kind != pool.KindCreate }
 
 // chooseHomes fills in the hosts of a new VM, or returns why there are none.
-func (n *Node) chooseHomes(cmd *pool.Command) obstacle {
-	if cmd.Node != model.NoNode && !n.pool.Members().Staying().Has(cmd.Node) {
+func (n *Node) chooseHomes(change *pool.Change) obstacle {
+	if change.Node != model.NoNode && !n.pool.Members().Staying().Has(change.Node) {
 		return obstacle{Code: model.CodeUnavailable, Why: "the VM's home must be a host of the pool that stays"}
 	}
-	if n.pool.Members().Maintenance.Has(cmd.Node) {
+	if n.pool.Members().Maintenance.Has(change.Node) {
 		return vm.Because(pool.ErrMaintenance)
 	}
-	primary, second, err := n.pool.Place(policy.Request{VM: cmd.VM, Level: cmd.Level, Primary: cmd.Node, Among: n.able()})
+	primary, second, err := n.pool.Place(policy.Request{VM: change.VM, Level: change.Level, Primary: change.Node, Among: n.able()})
 	if err != nil {
 		return vm.Because(err)
 	}
-	cmd.Node, cmd.Homes = primary, model.Nodes(primary, second)
+	change.Node, change.Homes = primary, model.Nodes(primary, second)
 	return none
 }

@@ -20,7 +20,7 @@ func never(n *Node, part pool.Part) {
 
 // waitingFault returns the fault of a part, as a command that has not been proposed yet.
 func waitingFault(n *Node, part pool.Part) *logCommand {
-	return &logCommand{operation: n.newOperation(caller{internal: true}, model.Never), cmd: n.about(pool.KindFault, part)}
+	return &logCommand{operation: n.newOperation(caller{internal: true}, model.Never), change: n.about(pool.KindFault, part)}
 }
 
 var (
@@ -46,7 +46,7 @@ func TestLaterOrderStands(t *testing.T) {
 // TestLeaveThenJoin: who is told to leave and then to stay, stays.
 func TestLeaveThenJoin(t *testing.T) {
 	n := leading(t)
-	decide(n, pool.Command{Kind: pool.KindCreate, VM: 7, By: 1, Node: 1, Level: model.LevelHA, Homes: model.Nodes(1, 3)}) // so that it takes time
+	decide(n, pool.Change{Kind: pool.KindCreate, VM: 7, By: 1, Node: 1, Level: model.LevelHA, Homes: model.Nodes(1, 3)}) // so that it takes time
 	n.order(&model.Order{Kind: model.OrderLeave, Node: 3})
 	n.order(&model.Order{Kind: model.OrderMaintain, Node: 2})
 	n.order(&model.Order{Kind: model.OrderJoin, Node: 3})
@@ -57,20 +57,20 @@ func TestLeaveThenJoin(t *testing.T) {
 
 // TestOrderInSnapshot: an order that a snapshot has decided has its answer as well, unless others have ordered something else since.
 func TestOrderInSnapshot(t *testing.T) {
-	resume := pool.Command{Kind: pool.KindMaintain, By: 2, Node: 2, Override: true}
+	resume := pool.Change{Kind: pool.KindMaintain, By: 2, Node: 2, Override: true}
 	for name, c := range map[string]struct {
-		since []pool.Command
+		since []pool.Change
 		code  model.Code
 	}{
 		"as ordered": {nil, model.CodeNone},
-		"taken back": {[]pool.Command{resume}, model.CodeOutcomeUnknown},
+		"taken back": {[]pool.Change{resume}, model.CodeOutcomeUnknown},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := leading(t)
 			before := n.pool.Snapshot()
 			goOn(n)
 			n.order(&model.Order{Kind: model.OrderMaintain, Node: 2, ID: 1})
-			learn(t, n, before, append([]pool.Command{n.logCommands[0].proposal}, c.since...)...)
+			learn(t, n, before, append([]pool.Change{n.logCommands[0].proposal}, c.since...)...)
 			require.Empty(t, n.logCommands)
 			require.Equal(t, map[uint64]model.Code{1: c.code}, answers(n))
 			n.logBusy = true
@@ -85,7 +85,7 @@ func TestOrderOfEarlierLife(t *testing.T) {
 	n := leading(t)
 	n.order(&model.Order{Kind: model.OrderMaintain, Node: 2})
 	settle(t, n)
-	decide(n, pool.Command{Kind: pool.KindMaintain, By: 1, Incarnation: 4, Node: 2, Override: true, Expect: 6})
+	decide(n, pool.Change{Kind: pool.KindMaintain, By: 1, Incarnation: 4, Node: 2, Override: true, Expect: 6})
 	require.Equal(t, model.Nodes(2), n.pool.Members().Maintenance)
 }
 
@@ -96,7 +96,7 @@ func TestClearAndFault(t *testing.T) {
 			n := leading(t)
 			never(n, ownVM)
 			if troubled {
-				decide(n, pool.Command{Kind: pool.KindFault, By: 2, Component: port.Component, Node: port.Node})
+				decide(n, pool.Change{Kind: pool.KindFault, By: 2, Component: port.Component, Node: port.Node})
 			}
 			if before {
 				n.order(&model.Order{Kind: model.OrderClear})
@@ -177,7 +177,7 @@ func TestFaultAfterSnapshot(t *testing.T) {
 	before := n.pool.Snapshot()
 	goOn(n)
 	n.fault(ownDisk)
-	learn(t, n, before, n.logCommands[0].proposal, pool.Command{Kind: pool.KindClear, By: 2})
+	learn(t, n, before, n.logCommands[0].proposal, pool.Change{Kind: pool.KindClear, By: 2})
 	n.fault(ownDisk)
 	settle(t, n)
 	require.True(t, n.pool.Retired(ownDisk))
@@ -215,9 +215,9 @@ func TestClearedByOthers(t *testing.T) {
 	n := leading(t)
 	never(n, ownVM)
 	n.logCommands = append(n.logCommands, waitingFault(n, ownVM))
-	decide(n, pool.Command{Kind: pool.KindFault, By: 2, Incarnation: 9, Component: model.ComponentVM, VM: 7, Expect: 1})
+	decide(n, pool.Change{Kind: pool.KindFault, By: 2, Incarnation: 9, Component: model.ComponentVM, VM: 7, Expect: 1})
 	require.True(t, n.pool.Retired(ownVM))
-	decide(n, pool.Command{Kind: pool.KindClear, By: 2, Incarnation: 9, Expect: 2})
+	decide(n, pool.Change{Kind: pool.KindClear, By: 2, Incarnation: 9, Expect: 2})
 	settle(t, n)
 	require.False(t, n.pool.Retired(ownVM))
 }
@@ -241,14 +241,14 @@ func TestFaultWhileLogBeginsAnew(t *testing.T) {
 func TestClearInSnapshot(t *testing.T) {
 	n := leading(t)
 	n.now = n.graceUntil
-	fault := pool.Command{Kind: pool.KindFault, By: 2, Component: port.Component, Node: port.Node}
+	fault := pool.Change{Kind: pool.KindFault, By: 2, Component: port.Component, Node: port.Node}
 	for range strikes - 1 {
 		n.now++
 		decide(n, fault)
 	}
 	before := n.pool.Snapshot()
 	goOn(n)
-	learn(t, n, before, pool.Command{Kind: pool.KindClear, By: 2})
+	learn(t, n, before, pool.Change{Kind: pool.KindClear, By: 2})
 	n.now++
 	decide(n, fault)
 	require.Equal(t, strikes, n.trouble(port).n)
@@ -268,12 +268,12 @@ func TestNeverPutBack(t *testing.T) {
 	settle(t, n)
 	require.True(t, n.pool.Retired(ownDisk))
 	require.True(t, noticed(n, model.NoticeRetired))
-	decide(n, pool.Command{Kind: pool.KindClear, By: 2})
+	decide(n, pool.Change{Kind: pool.KindClear, By: 2})
 	decide(n, fault)
 	require.False(t, n.outOfService(ownDisk))
 
 	n.logCommands = append(n.logCommands, waitingFault(n, ownDisk))
-	decide(n, pool.Command{Kind: pool.KindRepair, By: 2, Component: ownDisk.Component, Node: 1, VM: 7, Repair: model.Repair{Mode: model.RepairAlways}})
+	decide(n, pool.Change{Kind: pool.KindRepair, By: 2, Component: ownDisk.Component, Node: 1, VM: 7, Repair: model.Repair{Mode: model.RepairAlways}})
 	settle(t, n)
 	require.False(t, n.outOfService(ownDisk), "the rule is another one now")
 	require.EqualValues(t, 1, n.pool.Health(ownDisk).Faults)

@@ -11,7 +11,7 @@ import (
 )
 
 // resolveFromEntry handles the log's decision on an entry that this incarnation proposed.
-func (n *Node) resolveFromEntry(entry *pool.Command, refused error) {
+func (n *Node) resolveFromEntry(entry *pool.Change, refused error) {
 	c := find(n.logCommands, (*logCommand).inFlight)
 	switch {
 	case c == nil || !c.decidedBy(entry):
@@ -21,14 +21,14 @@ func (n *Node) resolveFromEntry(entry *pool.Command, refused error) {
 	case *entry != c.proposal: // its withdrawal reached the log first
 		n.logCommands.finish(n, c, vm.Undecided)
 	case n.worthRetrying(c, refused):
-		c.proposal, c.retryAt = pool.Command{}, n.now
+		c.proposal, c.retryAt = pool.Change{}, n.now
 	default:
 		n.logCommands.finish(n, c, vm.Because(refused))
 	}
 }
 
 // decidedBy reports whether an entry is the command's proposal or its withdrawal.
-func (c *logCommand) decidedBy(entry *pool.Command) bool {
+func (c *logCommand) decidedBy(entry *pool.Change) bool {
 	if number := c.proposal.OrderNumber(); number != 0 {
 		return entry.OrderNumber() == number
 	}
@@ -43,7 +43,7 @@ func (n *Node) worthRetrying(c *logCommand, refused error) bool {
 	}
 	needsNewerFormat := !c.proposal.Relaxed && n.pool.NeedsRelaxed(&c.proposal)
 	outdated := errors.Is(refused, pool.ErrStale) || needsNewerFormat
-	becameExposed := c.cmd.Kind.Recovery() && errors.Is(refused, pool.ErrExposed)
+	becameExposed := c.change.Kind.Recovery() && errors.Is(refused, pool.ErrExposed)
 	return outdated && !c.pinned || becameExposed
 }
 
@@ -69,43 +69,43 @@ func (n *Node) resolveFromSnapshot() {
 
 // inEffect reports whether the pool is already as a command wants it, as far as this member knows. Such a command counts as done even if
 // the log refuses it, which makes it safe to repeat.
-func (n *Node) inEffect(cmd *pool.Command) bool {
-	cfg, members := n.pool.VM(cmd.VM), n.pool.Members()
-	switch cmd.Kind {
+func (n *Node) inEffect(change *pool.Change) bool {
+	cfg, members := n.pool.VM(change.VM), n.pool.Members()
+	switch change.Kind {
 	case pool.KindPolicy:
-		return n.pool.Rules().Stated(cmd.Node, cmd.VM, cmd.Policy)
+		return n.pool.Rules().Stated(change.Node, change.VM, change.Policy)
 	case pool.KindClear:
 		return !n.pool.Troubled()
 	case pool.KindRepair:
-		return n.pool.Health(cmd.Part()).Rule == cmd.Repair
+		return n.pool.Health(change.Part()).Rule == change.Repair
 	case pool.KindLevel:
-		return cfg.Gen != 0 && cfg.Level == cmd.Level
+		return cfg.Gen != 0 && cfg.Level == change.Level
 	case pool.KindGrow:
-		return cfg.Gen != 0 && cfg.Disk == cmd.Disk
+		return cfg.Gen != 0 && cfg.Disk == change.Disk
 	case pool.KindMaintain:
-		return members.Hosts.Has(cmd.Node) && members.Maintenance.Has(cmd.Node) != cmd.Override
+		return members.Hosts.Has(change.Node) && members.Maintenance.Has(change.Node) != change.Override
 	case pool.KindJoin:
-		return members.Staying().Has(cmd.Node)
+		return members.Staying().Has(change.Node)
 	case pool.KindLeave:
-		if cmd.Dismisses() {
-			return !members.Retained.Has(cmd.Node)
+		if change.Dismisses() {
+			return !members.Retained.Has(change.Node)
 		}
-		return members.Leaving.Has(cmd.Node)
+		return members.Leaving.Has(change.Node)
 	case pool.KindWitness:
-		return !cmd.Override && members.Witness == cmd.Node
+		return !change.Override && members.Witness == change.Node
 	case pool.KindAddRecovery:
-		if !cmd.Homes.Empty() {
-			return cfg.Former == cmd.Homes
+		if !change.Homes.Empty() {
+			return cfg.Former == change.Homes
 		}
-		return cfg.Recovery == cmd.Node && cfg.TargetMS == cmd.TargetMS
+		return cfg.Recovery == change.Node && cfg.TargetMS == change.TargetMS
 	case pool.KindRemoveRecovery:
 		return cfg.Gen != 0 && cfg.Recovery == model.NoNode
 	case pool.KindOff, pool.KindOn:
-		written := cmd.Data == "" || n.pool.Document(cmd.DocumentKey()).Data == cmd.Data
-		return cfg.Gen != 0 && cfg.Off == (cmd.Kind == pool.KindOff) && written
+		written := change.Data == "" || n.pool.Document(change.DocumentKey()).Data == change.Data
+		return cfg.Gen != 0 && cfg.Off == (change.Kind == pool.KindOff) && written
 	case pool.KindDocument, pool.KindDocuments:
-		writes := cmd.Writes()
-		return len(writes) > 0 && !slices.ContainsFunc(writes, func(w pool.Command) bool { return n.pool.Document(w.DocumentKey()).Data != w.Data })
+		writes := change.Writes()
+		return len(writes) > 0 && !slices.ContainsFunc(writes, func(w pool.Change) bool { return n.pool.Document(w.DocumentKey()).Data != w.Data })
 	}
 	return false
 }
@@ -115,7 +115,7 @@ var operatorKinds = []pool.Kind{pool.KindCreate, pool.KindLevel, pool.KindGrow, 
 
 // reportRefusal reports a refused entry that no caller waits for (R10): an override, or a VM's own proposal. It ignores duplicates of
 // what has been answered or accepted before.
-func (n *Node) reportRefusal(entry *pool.Command, refused error) {
+func (n *Node) reportRefusal(entry *pool.Change, refused error) {
 	if refused == nil || entry.OrderNumber() != 0 || slices.Contains(operatorKinds, entry.Kind) {
 		return
 	}

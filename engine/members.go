@@ -159,12 +159,12 @@ func (n *Node) steer() {
 }
 
 // membersChanged says what became of an order about the members.
-func (n *Node) membersChanged(before pool.Members, cmd *pool.Command) {
+func (n *Node) membersChanged(before pool.Members, change *pool.Change) {
 	after := n.pool.Members()
 	if before != after {
 		n.touchAll() // one of them may be about to leave, or be in maintenance
 	}
-	if before == after || cmd.By != n.cfg.ID || cmd.Incarnation != n.incarnation {
+	if before == after || change.By != n.cfg.ID || change.Incarnation != n.incarnation {
 		return
 	}
 	say := func(kind model.NoticeKind, who model.NodeSet) {

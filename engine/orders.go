@@ -61,23 +61,23 @@ func (n *Node) carryOut(o *model.Order, from caller, deadline model.Time) {
 
 // dispatch finishes a command at once, or hands it over to the stage that carries it out.
 func (n *Node) dispatch(o *model.Order, op operation) (lifecycle.State, obstacle) {
-	cmd := n.command(o)
+	change := n.changeFor(o)
 	switch {
 	case o.Expect != 0 && o.Expect != n.pool.VM(o.VM).Gen:
 		return lifecycle.Finished, vm.Because(pool.ErrStale)
 	case o.Kind == model.OrderDiscardCopy:
 		return lifecycle.Finished, n.discardCopy(o.VM)
-	case cmd.Kind == 0:
+	case change.Kind == 0:
 		return n.dispatchToVM(o, op)
 	}
 	if o.Expect != 0 {
-		cmd.Expect = o.Expect
+		change.Expect = o.Expect
 	}
-	if cmd.Kind == pool.KindOverride {
-		n.declareDead(&pendingOverride{operation: op, cmd: cmd})
+	if change.Kind == pool.KindOverride {
+		n.declareDead(&pendingOverride{operation: op, change: change})
 		return lifecycle.HandedOver, none
 	}
-	return n.dispatchToLog(o, &logCommand{operation: op, cmd: cmd, pinned: o.Expect != 0, regrows: o.Regrow && !n.Runs(o.VM)})
+	return n.dispatchToLog(o, &logCommand{operation: op, change: change, pinned: o.Expect != 0, regrows: o.Regrow && !n.Runs(o.VM)})
 }
 
 // dispatchToLog checks a command that the control log decides, and queues it.
@@ -90,12 +90,12 @@ func (n *Node) dispatchToLog(o *model.Order, c *logCommand) (lifecycle.State, ob
 			}
 			// The operator accepts a loss of data as things are now, and not in whatever generation follows.
 			n.vm(o.VM).Force()
-			c.pinned, c.cmd.Expect = true, n.pool.VM(o.VM).Gen
+			c.pinned, c.change.Expect = true, n.pool.VM(o.VM).Gen
 		}
 		n.out.Notify(model.NoticeOverride, o.VM, o.Node)
 	}
 	// An entry that cannot be decoded would stop every member that applies it.
-	if _, err := pool.Decode(c.cmd.Encode()); err != nil {
+	if _, err := pool.Decode(c.change.Encode()); err != nil {
 		return lifecycle.Finished, obstacle{Code: model.CodeInvalid, Why: err.Error()}
 	}
 	n.submit(c)
@@ -136,70 +136,70 @@ func (n *Node) refuseStart(id model.VMID) obstacle {
 	return vm.NotHere
 }
 
-// command translates an order into an entry of the control log. Its Kind is 0 if no single entry carries the order out.
-func (n *Node) command(o *model.Order) pool.Command {
-	cmd := pool.Command{VM: o.VM, By: n.cfg.ID, Incarnation: n.incarnation, Node: o.Node}
+// changeFor translates an order into an entry of the control log. Its Kind is 0 if no single entry carries the order out.
+func (n *Node) changeFor(o *model.Order) pool.Change {
+	change := pool.Change{VM: o.VM, By: n.cfg.ID, Incarnation: n.incarnation, Node: o.Node}
 	switch o.Kind {
 	case model.OrderCreate:
-		cmd.Kind, cmd.Level, cmd.Homes, cmd.Shared, cmd.Disk = pool.KindCreate, o.Level, o.Homes, o.Shared, o.Disk
+		change.Kind, change.Level, change.Homes, change.Shared, change.Disk = pool.KindCreate, o.Level, o.Homes, o.Shared, o.Disk
 		if o.Data != "" {
-			cmd.Number, cmd.Data = o.Number, o.Data
+			change.Number, change.Data = o.Number, o.Data
 		}
 	case model.OrderDeclareDead:
-		cmd.Kind = pool.KindOverride
+		change.Kind = pool.KindOverride
 	case model.OrderForceStart:
-		cmd.Kind, cmd.Override = pool.KindStart, true
-		cmd.Relaxed = n.pool.NeedsRelaxed(&cmd)
-		if cmd.Relaxed {
-			cmd.By, cmd.Homes = o.Node, n.homesWith(o.VM, o.Node)
+		change.Kind, change.Override = pool.KindStart, true
+		change.Relaxed = n.pool.NeedsRelaxed(&change)
+		if change.Relaxed {
+			change.By, change.Homes = o.Node, n.homesWith(o.VM, o.Node)
 		}
 	case model.OrderJoin:
-		cmd.Kind = pool.KindJoin
+		change.Kind = pool.KindJoin
 		if o.Witness {
-			cmd.Kind = pool.KindWitness
+			change.Kind = pool.KindWitness
 		}
 	case model.OrderLeave:
-		cmd.Kind, cmd.Override = pool.KindLeave, o.Dismiss
-		cmd.KeepCopy = o.Dismiss || o.Retain
+		change.Kind, change.Override = pool.KindLeave, o.Dismiss
+		change.KeepCopy = o.Dismiss || o.Retain
 		if o.Node != model.NoNode && o.Node == n.pool.Members().Witness {
-			cmd.Kind, cmd.Override, cmd.KeepCopy = pool.KindWitness, true, false
+			change.Kind, change.Override, change.KeepCopy = pool.KindWitness, true, false
 		}
 	case model.OrderPolicy:
-		cmd.Kind, cmd.Policy = pool.KindPolicy, o.Policy
+		change.Kind, change.Policy = pool.KindPolicy, o.Policy
 	case model.OrderLevel:
-		cmd.Kind, cmd.Level = pool.KindLevel, o.Level
+		change.Kind, change.Level = pool.KindLevel, o.Level
 	case model.OrderClear:
-		cmd = pool.Command{Kind: pool.KindClear, By: n.cfg.ID, Incarnation: n.incarnation}
+		change = pool.Change{Kind: pool.KindClear, By: n.cfg.ID, Incarnation: n.incarnation}
 		if o.Component == model.ComponentVM {
-			cmd.Component, cmd.VM = o.Component, o.VM
+			change.Component, change.VM = o.Component, o.VM
 		}
 	case model.OrderRepair:
-		cmd.Kind, cmd.Component, cmd.Repair = pool.KindRepair, o.Component, o.Repair
+		change.Kind, change.Component, change.Repair = pool.KindRepair, o.Component, o.Repair
 	case model.OrderMaintain, model.OrderResume:
-		cmd.Kind, cmd.Override = pool.KindMaintain, o.Kind == model.OrderResume
+		change.Kind, change.Override = pool.KindMaintain, o.Kind == model.OrderResume
 	case model.OrderAddRecovery:
-		cmd.Kind, cmd.TargetMS = pool.KindAddRecovery, uint32(o.Target/time.Millisecond)
-		cmd.KeepCopy = o.Retain
+		change.Kind, change.TargetMS = pool.KindAddRecovery, uint32(o.Target/time.Millisecond)
+		change.KeepCopy = o.Retain
 		if o.Retain {
-			cmd.Homes = o.Homes
+			change.Homes = o.Homes
 		}
 	case model.OrderRemoveRecovery:
-		cmd.Kind = pool.KindRemoveRecovery
+		change.Kind = pool.KindRemoveRecovery
 	case model.OrderStop:
-		cmd.Kind = pool.KindOff
+		change.Kind = pool.KindOff
 	case model.OrderStart:
-		cmd.Kind = pool.KindOn
+		change.Kind = pool.KindOn
 		if o.Data != "" {
-			cmd.Disk, cmd.Number, cmd.Data = o.Disk, o.Number, o.Data
+			change.Disk, change.Number, change.Data = o.Disk, o.Number, o.Data
 		}
 	case model.OrderForget:
-		cmd.Kind = pool.KindForget
+		change.Kind = pool.KindForget
 	case model.OrderGrow:
-		cmd.Kind, cmd.Disk, cmd.Number, cmd.Data = pool.KindGrow, o.Disk, o.Number, o.Data
+		change.Kind, change.Disk, change.Number, change.Data = pool.KindGrow, o.Disk, o.Number, o.Data
 	case model.OrderDocument:
-		cmd.Kind, cmd.Number, cmd.Data, cmd.Expect = pool.KindDocument, o.Number, o.Data, model.Gen(o.Revision)
+		change.Kind, change.Number, change.Data, change.Expect = pool.KindDocument, o.Number, o.Data, model.Gen(o.Revision)
 	case model.OrderDocuments:
-		cmd.Kind, cmd.Data = pool.KindDocuments, o.Data
+		change.Kind, change.Data = pool.KindDocuments, o.Data
 	}
-	return cmd
+	return change
 }

@@ -13,7 +13,7 @@ import (
 // bump has somebody else move the generation of VM 7.
 func bump(t *testing.T, n *Node) {
 	before := n.pool.VM(7).Gen
-	decide(n, pool.Command{Kind: pool.KindBump, VM: 7, By: 1, Incarnation: 9, Expect: before})
+	decide(n, pool.Change{Kind: pool.KindBump, VM: 7, By: 1, Incarnation: 9, Expect: before})
 	require.Greater(t, n.pool.VM(7).Gen, before)
 }
 
@@ -39,7 +39,7 @@ func TestCodes(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			n := leading(t)
 			protect(n, model.LevelHA)
-			decide(n, pool.Command{Kind: pool.KindMaintain, By: 2, Node: 3})
+			decide(n, pool.Change{Kind: pool.KindMaintain, By: 2, Node: 3})
 			c.order.ID = 4
 			n.order(&c.order)
 			n.drain()

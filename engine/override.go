@@ -13,14 +13,14 @@ import (
 // waits: the member's next heartbeat refuses it, and its silence lets it through. It needs no other member, and so is never in flight.
 type pendingOverride struct {
 	operation
-	cmd pool.Command
+	change pool.Change
 }
 
 var stillHeard = obstacle{Code: model.CodeRunning, Why: "the member that is declared dead still responds; power it off, and try again"}
 
 // declareDead queues an override, and takes its first step.
 func (n *Node) declareDead(o *pendingOverride) {
-	o.Deadline = min(o.Deadline, n.silenceKnownAt(o.cmd.Node)) // a member that anybody still hears by then is alive
+	o.Deadline = min(o.Deadline, n.silenceKnownAt(o.change.Node)) // a member that anybody still hears by then is alive
 	n.overrides = append(n.overrides, o)
 	n.overrides.advanceOne(n, o, n.stepOverride)
 }
@@ -28,19 +28,19 @@ func (n *Node) declareDead(o *pendingOverride) {
 // stepOverride finishes an override once its member has turned out to be alive or silent.
 func (n *Node) stepOverride(o *pendingOverride) (lifecycle.State, obstacle) {
 	switch {
-	case n.heardSince(o.cmd.Node, o.Accepted):
+	case n.heardSince(o.change.Node, o.Accepted):
 		return lifecycle.Finished, stillHeard
-	case n.hearsOf(o.cmd.Node):
+	case n.hearsOf(o.change.Node):
 		o.retryAt = min(o.Deadline, n.now.Add(n.cfg.Timing.Heartbeat))
 		return lifecycle.Waiting, stillHeard
 	}
-	return lifecycle.Finished, n.overrideQuorum(o.cmd)
+	return lifecycle.Finished, n.overrideQuorum(o.change)
 }
 
 // overrideQuorum makes this member decide alone, or returns why it must not. Whatever the others decided without it becomes void, so
 // the VMs continue in a new era, whose generations are higher than any of theirs.
-func (n *Node) overrideQuorum(cmd pool.Command) obstacle {
-	_, err := n.pool.Check(cmd)
+func (n *Node) overrideQuorum(change pool.Change) obstacle {
+	_, err := n.pool.Check(change)
 	reason := vm.Because(err)
 	n.log.Unapplied(func(_ uint64, data []byte) {
 		if _, err := pool.Decode(data); err != nil {
@@ -57,12 +57,12 @@ func (n *Node) overrideQuorum(cmd pool.Command) obstacle {
 	n.noteOverride()
 	n.log.ForceAlone(n.now, func(era uint64) []byte {
 		if era <= model.MaxEra {
-			cmd.Expect = model.Gen(era)
+			change.Expect = model.Gen(era)
 		}
-		return cmd.Encode()
+		return change.Encode()
 	})
 	n.logBusy = true
-	n.out.Notify(model.NoticeOverride, 0, cmd.Node)
+	n.out.Notify(model.NoticeOverride, 0, change.Node)
 	return none
 }
 
@@ -100,8 +100,8 @@ func (n *Node) AfterOverride() (*pool.State, error) {
 	}
 	n.log.Unapplied(func(index uint64, data []byte) {
 		// An entry that cannot be read refuses the override itself.
-		if cmd, err := pool.Decode(data); err == nil {
-			state.Apply(index, cmd)
+		if change, err := pool.Decode(data); err == nil {
+			state.Apply(index, change)
 		}
 	})
 	return state, nil

@@ -28,12 +28,12 @@ type reliance struct {
 const unnumbered = ^uint64(0)
 
 // relyOn notes that what follows for those whom cmd is about relies on the record of that decision.
-func (n *Node) relyOn(cmd *pool.Command) {
+func (n *Node) relyOn(change *pool.Change) {
 	n.rely.newest = unnumbered
-	switch t := n.vm(cmd.VM); {
-	case cmd.Kind == pool.KindRenew:
+	switch t := n.vm(change.VM); {
+	case change.Kind == pool.KindRenew:
 		n.rely.lease = unnumbered
-	case cmd.Kind == pool.KindOverride:
+	case change.Kind == pool.KindOverride:
 		n.rely.all = unnumbered
 	case t != nil:
 		t.decided = unnumbered

@@ -120,8 +120,8 @@ func (n *Node) Judge(o *model.Order) (model.Code, string) {
 
 // Moot reports whether what an order asks for is so already. Such an order counts as done, whatever Judge has against it.
 func (n *Node) Moot(o *model.Order) bool {
-	cmd := n.command(o)
-	return n.Decides() && n.inEffect(&cmd)
+	change := n.changeFor(o)
+	return n.Decides() && n.inEffect(&change)
 }
 
 func (n *Node) judge(o *model.Order) obstacle {
@@ -143,7 +143,7 @@ func (n *Node) judge(o *model.Order) obstacle {
 		return vm.Because(pool.ErrStale)
 	}
 	to, in := n.destination(o)
-	cmd := n.command(o)
+	change := n.changeFor(o)
 	switch {
 	case in != (obstacle{}):
 		return in
@@ -153,18 +153,18 @@ func (n *Node) judge(o *model.Order) obstacle {
 		return n.refuseDiscard(o.VM)
 	case o.Kind == model.OrderForceStart && !o.ConsentOnly && to == n.cfg.ID && n.refuseStart(o.VM) != none:
 		return n.refuseStart(o.VM)
-	case cmd.Kind == 0 && to == n.cfg.ID:
+	case change.Kind == 0 && to == n.cfg.ID:
 		return n.refuseMove(n.vm(o.VM), o)
-	case cmd.Kind == 0 || cmd.Kind == pool.KindOverride:
+	case change.Kind == 0 || change.Kind == pool.KindOverride:
 		return obstacle{}
-	case cmd.Kind == pool.KindCreate && o.Homes.Empty():
-		cmd.Homes = model.Nodes(o.Node) // the other one is chosen later
-		return vm.Because(n.pool.CheckResources(&cmd))
-	case changesVM(cmd.Kind) || cmd.Kind == pool.KindForget:
-		cmd.Expect = gen
+	case change.Kind == pool.KindCreate && o.Homes.Empty():
+		change.Homes = model.Nodes(o.Node) // the other one is chosen later
+		return vm.Because(n.pool.CheckResources(&change))
+	case changesVM(change.Kind) || change.Kind == pool.KindForget:
+		change.Expect = gen
 	}
-	cmd.Relaxed, cmd.Exclusive = n.pool.NeedsRelaxed(&cmd), true
-	_, err := n.pool.Check(cmd)
+	change.Relaxed, change.Exclusive = n.pool.NeedsRelaxed(&change), true
+	_, err := n.pool.Check(change)
 	return vm.Because(err)
 }
 

@@ -12,20 +12,20 @@ import (
 
 // Homes that the room or the sites of hosts do not allow are a violation; a VM that is where it was, or takes no room, is none.
 func TestHomesWithoutRoom(t *testing.T) {
-	memory := func(vm model.VMID, mib uint32) pool.Command {
-		return pool.Command{Kind: pool.KindPolicy, VM: vm, Policy: model.Policy{Kind: model.PolicyVM, Memory: mib}}
+	memory := func(vm model.VMID, mib uint32) pool.Change {
+		return pool.Change{Kind: pool.KindPolicy, VM: vm, Policy: model.Policy{Kind: model.PolicyVM, Memory: mib}}
 	}
 	for _, c := range []struct {
 		name   string
-		more   []pool.Command
+		more   []pool.Change
 		change func(before, cfg *pool.Config)
 		text   string
 	}{
 		{"there is room", nil, func(_, _ *pool.Config) {}, ""},
-		{"it needs more than there is", []pool.Command{memory(1, 5000)}, func(_, _ *pool.Config) {}, "takes room on"},
-		{"it is there already", []pool.Command{memory(1, 5000)}, func(before, cfg *pool.Config) { *before = *cfg }, ""},
-		{"it takes none", []pool.Command{memory(1, 5000)}, func(_, cfg *pool.Config) { cfg.Level = model.LevelNone }, ""},
-		{"it needs it now", []pool.Command{memory(1, 5000)}, func(before, cfg *pool.Config) { *before = *cfg; before.Level = model.LevelNone }, "takes room on"},
+		{"it needs more than there is", []pool.Change{memory(1, 5000)}, func(_, _ *pool.Config) {}, "takes room on"},
+		{"it is there already", []pool.Change{memory(1, 5000)}, func(before, cfg *pool.Config) { *before = *cfg }, ""},
+		{"it takes none", []pool.Change{memory(1, 5000)}, func(_, cfg *pool.Config) { cfg.Level = model.LevelNone }, ""},
+		{"it needs it now", []pool.Change{memory(1, 5000)}, func(before, cfg *pool.Config) { *before = *cfg; before.Level = model.LevelNone }, "takes room on"},
 		{"one site", nil, func(_, cfg *pool.Config) { cfg.Homes, cfg.Primary = model.Nodes(1, 2), 1 }, "not on the sites"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -37,13 +37,13 @@ func alarmed(t *testing.T, w *World, wrong bool, text string) {
 // A member that uses what it knows to be out of service is a violation.
 func TestRetiredIsUsed(t *testing.T) {
 	for name, c := range map[string]struct {
-		part pool.Command
+		part pool.Change
 		used model.Effect
 		text string
 	}{
-		"copy":  {pool.Command{Component: model.ComponentDisk, Node: 2, VM: 1}, model.Effect{Kind: model.EffectOpen, VM: 1}, "opens the copy of db"},
-		"word":  {pool.Command{Component: model.ComponentVM, VM: 1}, model.Effect{Kind: model.EffectSend, VM: 1, Message: model.Message{Kind: model.MsgReport, VM: 1}}, "says that nothing runs the guest of db"},
-		"guest": {pool.Command{Component: model.ComponentVM, VM: 1}, model.Effect{Kind: model.EffectStart, VM: 1}, "runs the guest of db"},
+		"copy":  {pool.Change{Component: model.ComponentDisk, Node: 2, VM: 1}, model.Effect{Kind: model.EffectOpen, VM: 1}, "opens the copy of db"},
+		"word":  {pool.Change{Component: model.ComponentVM, VM: 1}, model.Effect{Kind: model.EffectSend, VM: 1, Message: model.Message{Kind: model.MsgReport, VM: 1}}, "says that nothing runs the guest of db"},
+		"guest": {pool.Change{Component: model.ComponentVM, VM: 1}, model.Effect{Kind: model.EffectStart, VM: 1}, "runs the guest of db"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := calmPool(t)
@@ -53,7 +53,7 @@ func TestRetiredIsUsed(t *testing.T) {
 			}
 			w.monitor.stepped(m, []model.Effect{c.used})
 			require.Empty(t, w.Violations(), "it is in service")
-			rule := pool.Command{Kind: pool.KindRepair, Component: c.part.Component, Node: c.part.Node, VM: c.part.VM}
+			rule := pool.Change{Kind: pool.KindRepair, Component: c.part.Component, Node: c.part.Node, VM: c.part.VM}
 			w.StateRule(model.Order{Component: rule.Component, Node: rule.Node, VM: rule.VM, Repair: model.Repair{Mode: model.RepairNever}})
 			w.Run(w.now.Add(time.Second))
 			if w.CrashVM(1); rule.Component == model.ComponentDisk {

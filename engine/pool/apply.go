@@ -15,66 +15,66 @@ var ErrOrder = errors.New("pool: commands applied out of order")
 // Apply performs the command at place index of the control log. Places rise, with gaps; to
 // apply one again is a programming error and panics. A refused command leaves
 // everything but Applied and Decided as it was.
-func (s *State) Apply(index uint64, cmd Command) Result {
+func (s *State) Apply(index uint64, change Change) Result {
 	if index <= s.applied {
 		panic(fmt.Errorf("%w: %d after %d", ErrOrder, index, s.applied))
 	}
 	s.applied = index
-	err := s.pass(&cmd)
+	err := s.pass(&change)
 	if err == nil {
-		err = s.perform(cmd)
+		err = s.perform(change)
 	}
 	if err != nil {
-		return Result{Refused: err, Config: s.VM(cmd.VM)}
+		return Result{Refused: err, Config: s.VM(change.VM)}
 	}
-	return Result{OK: true, Config: s.VM(cmd.VM)}
+	return Result{OK: true, Config: s.VM(change.VM)}
 }
 
 // Check returns what Apply would answer to cmd now, without applying it. That is the VM's next configuration, or why
 // cmd is refused. Commands that are not for a VM give a zero configuration. Check ignores the number of an order: Apply
 // may refuse an order because it was decided before.
-func (s *State) Check(cmd Command) (Config, error) {
-	if cmd.Exclusive || cmd.rehomesShared() {
-		if err := s.CheckResources(&cmd); err != nil {
+func (s *State) Check(change Change) (Config, error) {
+	if change.Exclusive || change.rehomesShared() {
+		if err := s.CheckResources(&change); err != nil {
 			return Config{}, err
 		}
 	}
-	if cmd.Kind == KindPolicy {
-		return Config{}, s.checkPolicy(cmd)
+	if change.Kind == KindPolicy {
+		return Config{}, s.checkPolicy(change)
 	}
-	if cmd.Kind == KindDocuments {
-		return Config{}, s.checkTogether(&cmd)
+	if change.Kind == KindDocuments {
+		return Config{}, s.checkTogether(&change)
 	}
-	if cmd.Kind == KindDocument || cmd.Kind == KindForget || cmd.Data != "" {
-		if err := s.checkRecords(cmd); err != nil || !cmd.Kind.ForVM() {
+	if change.Kind == KindDocument || change.Kind == KindForget || change.Data != "" {
+		if err := s.checkRecords(change); err != nil || !change.Kind.ForVM() {
 			return Config{}, err
 		}
 	}
-	if !cmd.Kind.ForVM() {
-		_, err := CheckMembers(s.members, s.vms, cmd)
-		if err == nil && cmd.Kind == KindRetire {
-			err = s.checkRetire(cmd)
+	if !change.Kind.ForVM() {
+		_, err := CheckMembers(s.members, s.vms, change)
+		if err == nil && change.Kind == KindRetire {
+			err = s.checkRetire(change)
 		}
 		return Config{}, err
 	}
-	if cmd.Kind == KindCreate || cmd.Kind == KindRehome || cmd.Kind == KindStart && cmd.Relaxed {
-		added := cmd.Homes &^ s.VM(cmd.VM).Homes
-		if cmd.Kind == KindStart {
+	if change.Kind == KindCreate || change.Kind == KindRehome || change.Kind == KindStart && change.Relaxed {
+		added := change.Homes &^ s.VM(change.VM).Homes
+		if change.Kind == KindStart {
 			added &^= s.members.Retained // their old copies are kept for this
 		}
 		if err := s.members.mayHost(added); err != nil {
-			return Config{}, fmt.Errorf("%v of VM %d by member %d: %w", cmd.Kind, cmd.VM, cmd.By, err)
+			return Config{}, fmt.Errorf("%v of VM %d by member %d: %w", change.Kind, change.VM, change.By, err)
 		}
 	}
-	if cmd.Kind == KindAddRecovery {
-		if err := s.members.mayRecover(s.VM(cmd.VM), cmd); err != nil {
-			return Config{}, fmt.Errorf("%v of VM %d by member %d: %w", cmd.Kind, cmd.VM, cmd.By, err)
+	if change.Kind == KindAddRecovery {
+		if err := s.members.mayRecover(s.VM(change.VM), change); err != nil {
+			return Config{}, fmt.Errorf("%v of VM %d by member %d: %w", change.Kind, change.VM, change.By, err)
 		}
 	}
-	next, err := Check(s.VM(cmd.VM), cmd)
+	next, err := Check(s.VM(change.VM), change)
 	if err == nil {
 		s.succeed(&next)
-		err = s.admit(cmd, &next)
+		err = s.admit(change, &next)
 	}
 	if err != nil {
 		return Config{}, err
@@ -82,64 +82,64 @@ func (s *State) Check(cmd Command) (Config, error) {
 	return next, nil
 }
 
-func (s *State) perform(cmd Command) error {
-	before := s.VM(cmd.VM)
-	next, err := s.Check(cmd)
+func (s *State) perform(change Change) error {
+	before := s.VM(change.VM)
+	next, err := s.Check(change)
 	if err != nil {
 		return err
 	}
-	switch cmd.Kind {
+	switch change.Kind {
 	case KindRenew:
 		return nil
 	case KindDocument, KindDocuments:
-		for _, write := range cmd.Writes() {
+		for _, write := range change.Writes() {
 			s.write(write)
 		}
 		return nil
 	case KindOverride:
-		s.override(cmd)
-		s.beginEra(cmd)
+		s.override(change)
+		s.beginEra(change)
 		return nil
 	case KindFault, KindRetire, KindClear, KindRepair:
-		s.service(cmd)
+		s.service(change)
 		return nil
 	case KindPolicy:
-		s.rules.Apply(cmd.Node, cmd.VM, cmd.Policy)
+		s.rules.Apply(change.Node, change.VM, change.Policy)
 		return nil
 	case KindForget:
-		s.forgetVM(cmd.VM)
+		s.forgetVM(change.VM)
 	case KindJoin, KindLeave, KindMaintain, KindWitness:
-		s.members, _ = CheckMembers(s.members, s.vms, cmd) // Check has just allowed it
-		if cmd.Kind == KindWitness && cmd.Override {
-			s.forget(cmd.Node)
+		s.members, _ = CheckMembers(s.members, s.vms, change) // Check has just allowed it
+		if change.Kind == KindWitness && change.Override {
+			s.forget(change.Node)
 		}
 	default:
 		s.put(next)
-		if cmd.Data != "" {
-			s.write(cmd)
+		if change.Data != "" {
+			s.write(change)
 		}
 	}
 	s.release()
-	overridden := cmd.Kind == KindStart && (!before.InSync.Has(cmd.Node) || before.Shared && cmd.Override)
-	if overridden || cmd.Kind == KindFailOver {
-		s.override(cmd)
+	overridden := change.Kind == KindStart && (!before.InSync.Has(change.Node) || before.Shared && change.Override)
+	if overridden || change.Kind == KindFailOver {
+		s.override(change)
 	}
 	return nil
 }
 
 // beginEra lets the VMs go on in the era of an override, as they are.
-func (s *State) beginEra(cmd Command) {
+func (s *State) beginEra(change Change) {
 	for i := range s.vms {
-		if c := &s.vms[i]; cmd.Expect != 0 {
-			*c = c.Overridden(cmd)
+		if c := &s.vms[i]; change.Expect != 0 {
+			*c = c.Overridden(change)
 		}
 	}
 }
 
 // Overridden returns what a VM's configuration becomes with an override that begins a new era. What was claimed on shared
 // storage stays claimed: there is still something to wait for.
-func (c Config) Overridden(cmd Command) Config {
-	c.Gen, c.By, c.Incarnation = c.Gen.In(uint64(cmd.Expect)), cmd.By, cmd.Incarnation
+func (c Config) Overridden(change Change) Config {
+	c.Gen, c.By, c.Incarnation = c.Gen.In(uint64(change.Expect)), change.By, change.Incarnation
 	if c.Cause != KindClaim {
 		c.Cause = KindOverride
 	}
@@ -154,9 +154,9 @@ func (s *State) put(next Config) {
 	}
 }
 
-func (s *State) override(cmd Command) {
+func (s *State) override(change Change) {
 	s.overrides = append(s.overrides, Override{
-		Index: s.applied, Kind: cmd.Kind, VM: cmd.VM, By: cmd.By, Node: cmd.Node, Incarnation: cmd.Incarnation,
+		Index: s.applied, Kind: change.Kind, VM: change.VM, By: change.By, Node: change.Node, Incarnation: change.Incarnation,
 	})
 }
 
@@ -169,113 +169,113 @@ const (
 // Check returns the configuration that cmd makes of cur, or why it must be refused: one of the errors above, wrapped
 // with the particulars. A zero cur is a VM that does not exist. Check leaves it to State.Check whether the homes of
 // KindCreate and KindRehome are hosts of the pool. That one also decides about everything that is not for a VM.
-func Check(cur Config, cmd Command) (Config, error) {
-	next, err := transition(cur, cmd)
+func Check(cur Config, change Change) (Config, error) {
+	next, err := transition(cur, change)
 	if err != nil {
-		return Config{}, fmt.Errorf("%v of VM %d, generation %v, by member %d: %w", cmd.Kind, cmd.VM, cur.Gen, cmd.By, err)
+		return Config{}, fmt.Errorf("%v of VM %d, generation %v, by member %d: %w", change.Kind, change.VM, cur.Gen, change.By, err)
 	}
-	next.Gen, next.Cause = cur.Gen+1, cmd.Kind
-	switch cmd.Kind {
+	next.Gen, next.Cause = cur.Gen+1, change.Kind
+	switch change.Kind {
 	case KindRehome:
 		next.Since = sinceOf(cur, next)
 	case KindFailOver:
 		next.Cause = KindStart // it is launched as any other start
 	}
-	if !cmd.Kind.keeps() {
-		next.By, next.Incarnation = cmd.By, cmd.Incarnation
+	if !change.Kind.keeps() {
+		next.By, next.Incarnation = change.By, change.Incarnation
 	}
 	return next, nil
 }
 
-func transition(cur Config, cmd Command) (Config, error) {
+func transition(cur Config, change Change) (Config, error) {
 	switch {
-	case cmd.Kind == KindCreate:
-		return create(cur, cmd)
-	case !validNode(cmd.By):
+	case change.Kind == KindCreate:
+		return create(cur, change)
+	case !validNode(change.By):
 		return cur, ErrProposer
-	case cur.Gen == 0 || cmd.VM != cur.VM:
+	case cur.Gen == 0 || change.VM != cur.VM:
 		return cur, ErrUnknownVM
-	case cmd.Expect != cur.Gen && !unchecked(cmd.Kind):
-		return cur, fmt.Errorf("%w: expected %d", ErrStale, cmd.Expect)
+	case change.Expect != cur.Gen && !unchecked(change.Kind):
+		return cur, fmt.Errorf("%w: expected %d", ErrStale, change.Expect)
 	}
 	switch {
-	case cmd.Kind == KindOff || cmd.Kind == KindOn:
-		return power(cur, cmd)
-	case cur.Off && !cmd.whileOff():
+	case change.Kind == KindOff || change.Kind == KindOn:
+		return power(cur, change)
+	case cur.Off && !change.whileOff():
 		return cur, ErrOff
 	}
 	if cur.Shared {
-		return onShared(cur, cmd)
+		return onShared(cur, change)
 	}
-	switch cmd.Kind {
+	switch change.Kind {
 	case KindStart:
-		return start(cur, cmd)
+		return start(cur, change)
 	case KindPromote:
-		return promote(cur, cmd)
+		return promote(cur, change)
 	case KindDetach:
-		return detach(cur, cmd)
+		return detach(cur, change)
 	case KindAttach:
-		return attach(cur, cmd)
+		return attach(cur, change)
 	case KindBump:
-		return cur, bump(cur, cmd)
+		return cur, bump(cur, change)
 	case KindRehome:
-		return rehome(cur, cmd)
+		return rehome(cur, change)
 	case KindLevel:
-		return relevel(cur, cmd)
+		return relevel(cur, change)
 	case KindGrow:
-		return grow(cur, cmd)
+		return grow(cur, change)
 	case KindAddRecovery, KindRemoveRecovery, KindFailOver, KindFailBack:
-		return recovery(cur, cmd)
+		return recovery(cur, change)
 	default:
-		return cur, fmt.Errorf("%w: %v does not change a VM", ErrLevel, cmd.Kind)
+		return cur, fmt.Errorf("%w: %v does not change a VM", ErrLevel, change.Kind)
 	}
 }
 
-func create(cur Config, cmd Command) (Config, error) {
+func create(cur Config, change Change) (Config, error) {
 	switch {
 	case cur.Gen != 0:
 		return cur, ErrExists
-	case cmd.VM == 0:
+	case change.VM == 0:
 		return cur, ErrUnknownVM
-	case !validNode(cmd.By):
+	case !validNode(change.By):
 		return cur, ErrProposer
-	case cmd.Homes.Len() != 2 || cmd.Homes&1 != 0:
-		return cur, fmt.Errorf("%w: %v", ErrHomes, cmd.Homes)
-	case cmd.Level > model.LevelFT:
-		return cur, fmt.Errorf("%w: %v", ErrLevel, cmd.Level)
-	case !cmd.Homes.Has(cmd.Node):
-		return cur, fmt.Errorf("%w: node %d, homes %v", ErrNotHome, cmd.Node, cmd.Homes)
-	case !cmd.Disk.Valid() || cmd.Shared && cmd.Disk != model.Space{}:
-		return cur, fmt.Errorf("%w: %d extents of %d sectors", ErrSpace, cmd.Disk.Extents, cmd.Disk.ExtentSectors)
-	case cmd.Shared:
-		return createShared(cmd)
+	case change.Homes.Len() != 2 || change.Homes&1 != 0:
+		return cur, fmt.Errorf("%w: %v", ErrHomes, change.Homes)
+	case change.Level > model.LevelFT:
+		return cur, fmt.Errorf("%w: %v", ErrLevel, change.Level)
+	case !change.Homes.Has(change.Node):
+		return cur, fmt.Errorf("%w: node %d, homes %v", ErrNotHome, change.Node, change.Homes)
+	case !change.Disk.Valid() || change.Shared && change.Disk != model.Space{}:
+		return cur, fmt.Errorf("%w: %d extents of %d sectors", ErrSpace, change.Disk.Extents, change.Disk.ExtentSectors)
+	case change.Shared:
+		return createShared(change)
 	}
 	return Config{
-		VM: cmd.VM, Level: cmd.Level, Homes: cmd.Homes,
-		Primary: cmd.Node, InSync: model.Nodes(cmd.Node), Disk: cmd.Disk,
+		VM: change.VM, Level: change.Level, Homes: change.Homes,
+		Primary: change.Node, InSync: model.Nodes(change.Node), Disk: change.Disk,
 	}, nil
 }
 
 // start drops the other copy with every boot, because the two may differ in writes that were never acknowledged. A resync brings it
 // back. With KeepCopy that is left to the primary, which does it when it has created the guest.
-func start(cur Config, cmd Command) (Config, error) {
+func start(cur Config, change Change) (Config, error) {
 	switch {
-	case cmd.Relaxed:
-		return startElsewhere(cur, cmd)
-	case !cur.Homes.Has(cmd.Node):
-		return cur, fmt.Errorf("%w: node %d, homes %v", ErrNotHome, cmd.Node, cur.Homes)
-	case !cur.InSync.Has(cmd.Node) && !cmd.Override && !planted.On(planted.StartStale):
-		return cur, fmt.Errorf("%w: node %d, in sync %v", ErrNotInSync, cmd.Node, cur.InSync)
+	case change.Relaxed:
+		return startElsewhere(cur, change)
+	case !cur.Homes.Has(change.Node):
+		return cur, fmt.Errorf("%w: node %d, homes %v", ErrNotHome, change.Node, cur.Homes)
+	case !cur.InSync.Has(change.Node) && !change.Override && !planted.On(planted.StartStale):
+		return cur, fmt.Errorf("%w: node %d, in sync %v", ErrNotInSync, change.Node, cur.InSync)
 	}
-	if cmd.KeepCopy && cur.CanStartWithCopy() {
-		cur.Primary, cur.Secondary = cmd.Node, cur.Homes.Other(cmd.Node)
+	if change.KeepCopy && cur.CanStartWithCopy() {
+		cur.Primary, cur.Secondary = change.Node, cur.Homes.Other(change.Node)
 		return cur, nil
 	}
-	if !cur.InSync.Has(cmd.Node) && cur.Recovery != model.NoNode {
+	if !cur.InSync.Has(change.Node) && cur.Recovery != model.NoNode {
 		cur.History = cur.Gen + 1 // the recovery copy may have what this copy lacks
 	}
 	cur.Off = false // an operator starts it at his word
-	return alone(cur, cmd.Node), nil
+	return alone(cur, change.Node), nil
 }
 
 // CanStartWithCopy reports whether both copies have every write that a guest was told of, so that either may be booted from.
@@ -283,16 +283,16 @@ func (c Config) CanStartWithCopy() bool {
 	return c.InSync == c.Homes && !c.Exposed() && c.Protection() != model.LevelFT && !c.Off
 }
 
-func promote(cur Config, cmd Command) (Config, error) {
+func promote(cur Config, change Change) (Config, error) {
 	switch {
-	case cur.Protection() != model.LevelFT && !cmd.Relaxed:
+	case cur.Protection() != model.LevelFT && !change.Relaxed:
 		return cur, fmt.Errorf("%w: %v", ErrLevel, cur.Protection())
-	case cmd.Node != cur.Secondary || cmd.By != cmd.Node:
-		return cur, fmt.Errorf("%w: node %d, secondary %d", ErrProposer, cmd.Node, cur.Secondary)
-	case !cur.InSync.Has(cmd.Node):
-		return cur, fmt.Errorf("%w: node %d, in sync %v", ErrNotInSync, cmd.Node, cur.InSync)
+	case change.Node != cur.Secondary || change.By != change.Node:
+		return cur, fmt.Errorf("%w: node %d, secondary %d", ErrProposer, change.Node, cur.Secondary)
+	case !cur.InSync.Has(change.Node):
+		return cur, fmt.Errorf("%w: node %d, in sync %v", ErrNotInSync, change.Node, cur.InSync)
 	}
-	return alone(cur, cmd.Node), nil
+	return alone(cur, change.Node), nil
 }
 
 // alone makes node the VM's only copy.
@@ -302,62 +302,62 @@ func alone(cur Config, node model.NodeID) Config {
 	return cur
 }
 
-func detach(cur Config, cmd Command) (Config, error) {
-	if err := fromPrimary(cur, cmd); err != nil {
+func detach(cur Config, change Change) (Config, error) {
+	if err := fromPrimary(cur, change); err != nil {
 		return cur, err
 	}
 	switch {
-	case !cur.Homes.Has(cmd.Node):
-		return cur, fmt.Errorf("%w: node %d, homes %v", ErrNotHome, cmd.Node, cur.Homes)
-	case !cur.InSync.Has(cmd.Node):
-		return cur, fmt.Errorf("%w: node %d, in sync %v", ErrNotInSync, cmd.Node, cur.InSync)
-	case cur.InSync.Without(cmd.Node).Empty():
-		return cur, fmt.Errorf("%w: node %d", ErrLastCopy, cmd.Node)
-	case cmd.Node == cur.Primary && cur.Protection() != model.LevelHA:
+	case !cur.Homes.Has(change.Node):
+		return cur, fmt.Errorf("%w: node %d, homes %v", ErrNotHome, change.Node, cur.Homes)
+	case !cur.InSync.Has(change.Node):
+		return cur, fmt.Errorf("%w: node %d, in sync %v", ErrNotInSync, change.Node, cur.InSync)
+	case cur.InSync.Without(change.Node).Empty():
+		return cur, fmt.Errorf("%w: node %d", ErrLastCopy, change.Node)
+	case change.Node == cur.Primary && cur.Protection() != model.LevelHA:
 		// Only ha serves a guest from the other host's disk.
 		return cur, fmt.Errorf("%w: the primary's own copy at level %v", ErrLevel, cur.Level)
 	}
-	cur.InSync = cur.InSync.Without(cmd.Node)
-	if cmd.Node == cur.Secondary {
+	cur.InSync = cur.InSync.Without(change.Node)
+	if change.Node == cur.Secondary {
 		cur.Secondary, cur.BaseEpoch, cur.DiskOnly = model.NoNode, 0, false
 	}
 	return cur, nil
 }
 
-func attach(cur Config, cmd Command) (Config, error) {
-	if err := fromPrimary(cur, cmd); err != nil {
+func attach(cur Config, change Change) (Config, error) {
+	if err := fromPrimary(cur, change); err != nil {
 		return cur, err
 	}
 	secondary := cur.Homes.Other(cur.Primary)
-	memory := cur.Level == model.LevelFT && cmd.Node == secondary
+	memory := cur.Level == model.LevelFT && change.Node == secondary
 	switch {
-	case !cur.Homes.Has(cmd.Node):
-		return cur, fmt.Errorf("%w: node %d, homes %v", ErrNotHome, cmd.Node, cur.Homes)
-	case cur.DiskOnly && cmd.Node == secondary:
-		return attachMemory(cur, cmd)
-	case cur.InSync.Has(cmd.Node):
-		return cur, fmt.Errorf("%w: node %d", ErrInSync, cmd.Node)
+	case !cur.Homes.Has(change.Node):
+		return cur, fmt.Errorf("%w: node %d, homes %v", ErrNotHome, change.Node, cur.Homes)
+	case cur.DiskOnly && change.Node == secondary:
+		return attachMemory(cur, change)
+	case cur.InSync.Has(change.Node):
+		return cur, fmt.Errorf("%w: node %d", ErrInSync, change.Node)
 	case cur.Level == model.LevelNone:
 		return cur, fmt.Errorf("%w: %v has no second copy", ErrLevel, cur.Level)
-	case (cmd.BaseEpoch > 0) != (memory && !cmd.KeepCopy):
-		return cur, fmt.Errorf("%w: %d at level %v", ErrBaseEpoch, cmd.BaseEpoch, cur.Level)
+	case (change.BaseEpoch > 0) != (memory && !change.KeepCopy):
+		return cur, fmt.Errorf("%w: %d at level %v", ErrBaseEpoch, change.BaseEpoch, cur.Level)
 	}
-	cur.InSync, cur.DiskOnly = cur.InSync.With(cmd.Node), cur.DiskOnly || memory && cmd.KeepCopy
+	cur.InSync, cur.DiskOnly = cur.InSync.With(change.Node), cur.DiskOnly || memory && change.KeepCopy
 	if cur.InSync.Has(secondary) {
-		cur.Secondary, cur.BaseEpoch = secondary, cmd.BaseEpoch
+		cur.Secondary, cur.BaseEpoch = secondary, change.BaseEpoch
 	}
 	return cur, nil
 }
 
 // attachMemory completes the way to level ft: the secondary, which had the disk only, has a checkpoint too.
-func attachMemory(cur Config, cmd Command) (Config, error) {
+func attachMemory(cur Config, change Change) (Config, error) {
 	switch {
-	case cmd.BaseEpoch == 0:
-		return cur, fmt.Errorf("%w: %d at level %v", ErrBaseEpoch, cmd.BaseEpoch, cur.Level)
+	case change.BaseEpoch == 0:
+		return cur, fmt.Errorf("%w: %d at level %v", ErrBaseEpoch, change.BaseEpoch, cur.Level)
 	case !cur.InSync.Has(cur.Primary):
 		return cur, fmt.Errorf("%w: node %d, in sync %v", ErrOwnCopy, cur.Primary, cur.InSync)
 	}
-	cur.BaseEpoch, cur.DiskOnly = cmd.BaseEpoch, false
+	cur.BaseEpoch, cur.DiskOnly = change.BaseEpoch, false
 	return cur, nil
 }
 
@@ -366,8 +366,8 @@ func unchecked(kind Kind) bool {
 	return planted.On(planted.NoCompareAndSwap) || kind == KindRehome && planted.On(planted.RehomeUnchecked)
 }
 
-func fromPrimary(cur Config, cmd Command) error {
-	if cmd.By != cur.Primary {
+func fromPrimary(cur Config, change Change) error {
+	if change.By != cur.Primary {
 		return fmt.Errorf("%w: the primary is %d", ErrProposer, cur.Primary)
 	}
 	return nil

@@ -25,12 +25,12 @@ var (
 	rehomed3 = Config{VM: 7, Gen: 5, Level: model.LevelFT, Homes: model.Nodes(1, 3), Since: [2]model.Gen{0, 4}, Primary: 3, InSync: model.Nodes(3), Cause: KindPromote, By: 3}
 )
 
-func homes(c Command, nodes ...model.NodeID) Command {
+func homes(c Change, nodes ...model.NodeID) Change {
 	c.Homes = model.Nodes(nodes...)
 	return c
 }
 
-func level(c Command, l model.Level) Command {
+func level(c Change, l model.Level) Change {
 	c.Level = l
 	return c
 }
@@ -45,100 +45,100 @@ func with(c Config, cause Kind, change func(*Config)) Config {
 }
 
 func TestCheck(t *testing.T) {
-	cmd := func(kind Kind, by, node model.NodeID) Command {
-		return Command{Kind: kind, VM: 7, Expect: 5, By: by, Incarnation: 3, Node: node}
+	proposed := func(kind Kind, by, node model.NodeID) Change {
+		return Change{Kind: kind, VM: 7, Expect: 5, By: by, Incarnation: 3, Node: node}
 	}
 	only := func(node model.NodeID) func(*Config) {
 		return func(c *Config) {
 			c.Primary, c.Secondary, c.InSync, c.BaseEpoch = node, 0, model.Nodes(node), 0
 		}
 	}
-	create := Command{Kind: KindCreate, VM: 7, By: 2, Incarnation: 3, Node: 1, Level: model.LevelFT, Homes: model.Nodes(1, 2)}
-	alter := func(c Command, change func(*Command)) Command { change(&c); return c }
+	create := Change{Kind: KindCreate, VM: 7, By: 2, Incarnation: 3, Node: 1, Level: model.LevelFT, Homes: model.Nodes(1, 2)}
+	alter := func(c Change, change func(*Change)) Change { change(&c); return c }
 
 	small := ha
 	small.Disk = model.Space{Extents: 8, ExtentSectors: 128}
 	off := small
 	off.Off = true
-	grows := func(by model.NodeID, extents uint32) Command {
-		return alter(cmd(KindGrow, by, 0), func(c *Command) { c.Disk = model.Space{Extents: extents, ExtentSectors: 128} })
+	grows := func(by model.NodeID, extents uint32) Change {
+		return alter(proposed(KindGrow, by, 0), func(c *Change) { c.Disk = model.Space{Extents: extents, ExtentSectors: 128} })
 	}
 	for _, c := range []struct {
-		name string
-		cur  Config
-		cmd  Command
-		want Config
-		err  error
+		name   string
+		cur    Config
+		change Change
+		want   Config
+		err    error
 	}{
 		{"create", absent, create, Config{VM: 7, Gen: 1, Level: model.LevelFT, Homes: model.Nodes(1, 2), Primary: 1, InSync: model.Nodes(1), Cause: KindCreate, Incarnation: 3}, nil},
 		{"create again", ft, create, Config{}, ErrExists},
-		{"create nothing", absent, alter(create, func(c *Command) { c.VM = 0 }), Config{}, ErrUnknownVM},
-		{"create elsewhere", absent, alter(create, func(c *Command) { c.Node = 3 }), Config{}, ErrNotHome},
-		{"create with one home", absent, alter(create, func(c *Command) { c.Homes = model.Nodes(1) }), Config{}, ErrHomes},
-		{"create with three homes", absent, alter(create, func(c *Command) { c.Homes = model.Nodes(1, 2, 3) }), Config{}, ErrHomes},
-		{"create at no level", absent, alter(create, func(c *Command) { c.Level = 9 }), Config{}, ErrLevel},
-		{"create by nobody", absent, alter(create, func(c *Command) { c.By = 0 }), Config{}, ErrProposer},
+		{"create nothing", absent, alter(create, func(c *Change) { c.VM = 0 }), Config{}, ErrUnknownVM},
+		{"create elsewhere", absent, alter(create, func(c *Change) { c.Node = 3 }), Config{}, ErrNotHome},
+		{"create with one home", absent, alter(create, func(c *Change) { c.Homes = model.Nodes(1) }), Config{}, ErrHomes},
+		{"create with three homes", absent, alter(create, func(c *Change) { c.Homes = model.Nodes(1, 2, 3) }), Config{}, ErrHomes},
+		{"create at no level", absent, alter(create, func(c *Change) { c.Level = 9 }), Config{}, ErrLevel},
+		{"create by nobody", absent, alter(create, func(c *Change) { c.By = 0 }), Config{}, ErrProposer},
 
-		{"start here", ha, cmd(KindStart, 1, 1), with(ha, KindStart, only(1)), nil},
-		{"start there", ha, cmd(KindStart, 2, 2), with(ha, KindStart, only(2)), nil},
-		{"start for another", ft, cmd(KindStart, 3, 2), with(ft, KindStart, only(2)), nil},
-		{"start a stale copy", exposedHA, cmd(KindStart, 2, 2), Config{}, ErrNotInSync},
-		{"start a stale copy by override", exposedHA, alter(cmd(KindStart, 2, 2), func(c *Command) { c.Override = true }), with(exposedHA, KindStart, only(2)), nil},
-		{"start where no copy is", ha, alter(cmd(KindStart, 3, 3), func(c *Command) { c.Override = true }), Config{}, ErrNotHome},
-		{"start what does not exist", absent, cmd(KindStart, 1, 1), Config{}, ErrUnknownVM},
-		{"start too late", ha, alter(cmd(KindStart, 1, 1), func(c *Command) { c.Expect = 4 }), Config{}, ErrStale},
-		{"start too early", ha, alter(cmd(KindStart, 1, 1), func(c *Command) { c.Expect = 6 }), Config{}, ErrStale},
-		{"start by nobody", ha, cmd(KindStart, 0, 1), Config{}, ErrProposer},
+		{"start here", ha, proposed(KindStart, 1, 1), with(ha, KindStart, only(1)), nil},
+		{"start there", ha, proposed(KindStart, 2, 2), with(ha, KindStart, only(2)), nil},
+		{"start for another", ft, proposed(KindStart, 3, 2), with(ft, KindStart, only(2)), nil},
+		{"start a stale copy", exposedHA, proposed(KindStart, 2, 2), Config{}, ErrNotInSync},
+		{"start a stale copy by override", exposedHA, alter(proposed(KindStart, 2, 2), func(c *Change) { c.Override = true }), with(exposedHA, KindStart, only(2)), nil},
+		{"start where no copy is", ha, alter(proposed(KindStart, 3, 3), func(c *Change) { c.Override = true }), Config{}, ErrNotHome},
+		{"start what does not exist", absent, proposed(KindStart, 1, 1), Config{}, ErrUnknownVM},
+		{"start too late", ha, alter(proposed(KindStart, 1, 1), func(c *Change) { c.Expect = 4 }), Config{}, ErrStale},
+		{"start too early", ha, alter(proposed(KindStart, 1, 1), func(c *Change) { c.Expect = 6 }), Config{}, ErrStale},
+		{"start by nobody", ha, proposed(KindStart, 0, 1), Config{}, ErrProposer},
 
-		{"promote", ft, cmd(KindPromote, 2, 2), with(ft, KindPromote, only(2)), nil},
-		{"promote the primary", ft, cmd(KindPromote, 1, 1), Config{}, ErrProposer},
-		{"promote another", ft, cmd(KindPromote, 1, 2), Config{}, ErrProposer},
-		{"promote ha", ha, cmd(KindPromote, 2, 2), Config{}, ErrLevel},
-		{"promote ha in a live migration", ha, Command{Kind: KindPromote, VM: 7, Expect: ha.Gen, By: 2, Incarnation: cmd(KindPromote, 2, 2).Incarnation, Node: 2, Relaxed: true}, with(ha, KindPromote, only(2)), nil},
-		{"promote when exposed", exposedFT, cmd(KindPromote, 2, 2), Config{}, ErrProposer},
-		{"promote nobody", exposedFT, cmd(KindPromote, 2, 0), Config{}, ErrProposer},
+		{"promote", ft, proposed(KindPromote, 2, 2), with(ft, KindPromote, only(2)), nil},
+		{"promote the primary", ft, proposed(KindPromote, 1, 1), Config{}, ErrProposer},
+		{"promote another", ft, proposed(KindPromote, 1, 2), Config{}, ErrProposer},
+		{"promote ha", ha, proposed(KindPromote, 2, 2), Config{}, ErrLevel},
+		{"promote ha in a live migration", ha, Change{Kind: KindPromote, VM: 7, Expect: ha.Gen, By: 2, Incarnation: proposed(KindPromote, 2, 2).Incarnation, Node: 2, Relaxed: true}, with(ha, KindPromote, only(2)), nil},
+		{"promote when exposed", exposedFT, proposed(KindPromote, 2, 2), Config{}, ErrProposer},
+		{"promote nobody", exposedFT, proposed(KindPromote, 2, 0), Config{}, ErrProposer},
 
-		{"detach the secondary", ft, cmd(KindDetach, 1, 2), with(ft, KindDetach, only(1)), nil},
-		{"detach the secondary of ha", ha, cmd(KindDetach, 1, 2), with(ha, KindDetach, only(1)), nil},
-		{"detach own copy of ha", ha, cmd(KindDetach, 1, 1), with(ha, KindDetach, func(c *Config) { c.InSync = model.Nodes(2) }), nil},
-		{"detach own copy of ft", ft, cmd(KindDetach, 1, 1), Config{}, ErrLevel},
-		{"detach own copy of restart", restart, cmd(KindDetach, 1, 1), Config{}, ErrLevel},
-		{"detach by the secondary", ft, cmd(KindDetach, 2, 1), Config{}, ErrProposer},
-		{"detach the last", exposedFT, cmd(KindDetach, 1, 1), Config{}, ErrLastCopy},
-		{"detach the last, elsewhere", remoteHA, cmd(KindDetach, 1, 2), Config{}, ErrLastCopy},
-		{"detach what is stale", exposedFT, cmd(KindDetach, 1, 2), Config{}, ErrNotInSync},
-		{"detach what is nowhere", ft, cmd(KindDetach, 1, 3), Config{}, ErrNotHome},
+		{"detach the secondary", ft, proposed(KindDetach, 1, 2), with(ft, KindDetach, only(1)), nil},
+		{"detach the secondary of ha", ha, proposed(KindDetach, 1, 2), with(ha, KindDetach, only(1)), nil},
+		{"detach own copy of ha", ha, proposed(KindDetach, 1, 1), with(ha, KindDetach, func(c *Config) { c.InSync = model.Nodes(2) }), nil},
+		{"detach own copy of ft", ft, proposed(KindDetach, 1, 1), Config{}, ErrLevel},
+		{"detach own copy of restart", restart, proposed(KindDetach, 1, 1), Config{}, ErrLevel},
+		{"detach by the secondary", ft, proposed(KindDetach, 2, 1), Config{}, ErrProposer},
+		{"detach the last", exposedFT, proposed(KindDetach, 1, 1), Config{}, ErrLastCopy},
+		{"detach the last, elsewhere", remoteHA, proposed(KindDetach, 1, 2), Config{}, ErrLastCopy},
+		{"detach what is stale", exposedFT, proposed(KindDetach, 1, 2), Config{}, ErrNotInSync},
+		{"detach what is nowhere", ft, proposed(KindDetach, 1, 3), Config{}, ErrNotHome},
 
-		{"attach", exposedHA, cmd(KindAttach, 1, 2), with(exposedHA, KindAttach, func(c *Config) { c.InSync, c.Secondary = model.Nodes(1, 2), 2 }), nil},
-		{"attach ft", exposedFT, alter(cmd(KindAttach, 1, 2), func(c *Command) { c.BaseEpoch = 4 }), with(exposedFT, KindAttach, func(c *Config) { c.InSync, c.Secondary, c.BaseEpoch = model.Nodes(1, 2), 2, 4 }), nil},
-		{"attach ft without epoch", exposedFT, cmd(KindAttach, 1, 2), Config{}, ErrBaseEpoch},
-		{"attach ha with epoch", exposedHA, alter(cmd(KindAttach, 1, 2), func(c *Command) { c.BaseEpoch = 4 }), Config{}, ErrBaseEpoch},
-		{"attach own copy", remoteHA, cmd(KindAttach, 1, 1), with(remoteHA, KindAttach, func(c *Config) { c.InSync = model.Nodes(1, 2) }), nil},
-		{"attach again", ha, cmd(KindAttach, 1, 2), Config{}, ErrInSync},
-		{"attach by the other", exposedHA, cmd(KindAttach, 2, 2), Config{}, ErrProposer},
-		{"attach what is nowhere", exposedHA, cmd(KindAttach, 1, 3), Config{}, ErrNotHome},
+		{"attach", exposedHA, proposed(KindAttach, 1, 2), with(exposedHA, KindAttach, func(c *Config) { c.InSync, c.Secondary = model.Nodes(1, 2), 2 }), nil},
+		{"attach ft", exposedFT, alter(proposed(KindAttach, 1, 2), func(c *Change) { c.BaseEpoch = 4 }), with(exposedFT, KindAttach, func(c *Config) { c.InSync, c.Secondary, c.BaseEpoch = model.Nodes(1, 2), 2, 4 }), nil},
+		{"attach ft without epoch", exposedFT, proposed(KindAttach, 1, 2), Config{}, ErrBaseEpoch},
+		{"attach ha with epoch", exposedHA, alter(proposed(KindAttach, 1, 2), func(c *Change) { c.BaseEpoch = 4 }), Config{}, ErrBaseEpoch},
+		{"attach own copy", remoteHA, proposed(KindAttach, 1, 1), with(remoteHA, KindAttach, func(c *Config) { c.InSync = model.Nodes(1, 2) }), nil},
+		{"attach again", ha, proposed(KindAttach, 1, 2), Config{}, ErrInSync},
+		{"attach by the other", exposedHA, proposed(KindAttach, 2, 2), Config{}, ErrProposer},
+		{"attach what is nowhere", exposedHA, proposed(KindAttach, 1, 3), Config{}, ErrNotHome},
 
-		{"rehome", exposedFT, homes(cmd(KindRehome, 1, 0), 1, 3), with(exposedFT, KindRehome, func(c *Config) { c.Homes, c.Since = model.Nodes(1, 3), [2]model.Gen{0, 6} }), nil},
-		{"rehome again", rehomed2, homes(cmd(KindRehome, 1, 0), 1, 2), with(rehomed2, KindRehome, func(c *Config) { c.Homes, c.Since = model.Nodes(1, 2), [2]model.Gen{0, 6} }), nil},
-		{"rehome from above", rehomed2, homes(cmd(KindRehome, 1, 0), 1, 4), with(rehomed2, KindRehome, func(c *Config) { c.Homes, c.Since = model.Nodes(1, 4), [2]model.Gen{0, 6} }), nil},
-		{"rehome the second", rehomed3, homes(cmd(KindRehome, 3, 0), 2, 3), with(rehomed3, KindRehome, func(c *Config) { c.Homes, c.Since = model.Nodes(2, 3), [2]model.Gen{6, 4} }), nil},
-		{"rehome a copy in sync", ft, homes(cmd(KindRehome, 1, 0), 1, 3), Config{}, ErrInSync},
-		{"rehome the only copy in sync", remoteHA, homes(cmd(KindRehome, 1, 0), 1, 3), Config{}, ErrInSync},
-		{"rehome the primary", exposedFT, homes(cmd(KindRehome, 1, 0), 2, 3), Config{}, ErrNotHome},
-		{"rehome both", exposedFT, homes(cmd(KindRehome, 1, 0), 3, 4), Config{}, ErrHomes},
-		{"rehome to the same", exposedFT, homes(cmd(KindRehome, 1, 0), 1, 2), Config{}, ErrHomes},
-		{"rehome to three", exposedFT, homes(cmd(KindRehome, 1, 0), 1, 2, 3), Config{}, ErrHomes},
-		{"rehome by the other", exposedFT, homes(cmd(KindRehome, 2, 0), 1, 3), Config{}, ErrProposer},
-		{"rehome too late", exposedFT, alter(homes(cmd(KindRehome, 1, 0), 1, 3), func(c *Command) { c.Expect = 4 }), Config{}, ErrStale},
+		{"rehome", exposedFT, homes(proposed(KindRehome, 1, 0), 1, 3), with(exposedFT, KindRehome, func(c *Config) { c.Homes, c.Since = model.Nodes(1, 3), [2]model.Gen{0, 6} }), nil},
+		{"rehome again", rehomed2, homes(proposed(KindRehome, 1, 0), 1, 2), with(rehomed2, KindRehome, func(c *Config) { c.Homes, c.Since = model.Nodes(1, 2), [2]model.Gen{0, 6} }), nil},
+		{"rehome from above", rehomed2, homes(proposed(KindRehome, 1, 0), 1, 4), with(rehomed2, KindRehome, func(c *Config) { c.Homes, c.Since = model.Nodes(1, 4), [2]model.Gen{0, 6} }), nil},
+		{"rehome the second", rehomed3, homes(proposed(KindRehome, 3, 0), 2, 3), with(rehomed3, KindRehome, func(c *Config) { c.Homes, c.Since = model.Nodes(2, 3), [2]model.Gen{6, 4} }), nil},
+		{"rehome a copy in sync", ft, homes(proposed(KindRehome, 1, 0), 1, 3), Config{}, ErrInSync},
+		{"rehome the only copy in sync", remoteHA, homes(proposed(KindRehome, 1, 0), 1, 3), Config{}, ErrInSync},
+		{"rehome the primary", exposedFT, homes(proposed(KindRehome, 1, 0), 2, 3), Config{}, ErrNotHome},
+		{"rehome both", exposedFT, homes(proposed(KindRehome, 1, 0), 3, 4), Config{}, ErrHomes},
+		{"rehome to the same", exposedFT, homes(proposed(KindRehome, 1, 0), 1, 2), Config{}, ErrHomes},
+		{"rehome to three", exposedFT, homes(proposed(KindRehome, 1, 0), 1, 2, 3), Config{}, ErrHomes},
+		{"rehome by the other", exposedFT, homes(proposed(KindRehome, 2, 0), 1, 3), Config{}, ErrProposer},
+		{"rehome too late", exposedFT, alter(homes(proposed(KindRehome, 1, 0), 1, 3), func(c *Change) { c.Expect = 4 }), Config{}, ErrStale},
 
-		{"level ft of ha", ha, level(cmd(KindLevel, 1, 0), model.LevelFT), with(ha, KindLevel, func(c *Config) { only(1)(c); c.Level = model.LevelFT }), nil},
-		{"level ha of ft", ft, level(cmd(KindLevel, 1, 0), model.LevelHA), with(ft, KindLevel, func(c *Config) { only(1)(c); c.Level = model.LevelHA }), nil},
-		{"level restart of ha", ha, level(cmd(KindLevel, 1, 0), model.LevelRestart), with(ha, KindLevel, func(c *Config) { c.Level = model.LevelRestart }), nil},
-		{"level ha of restart", restart, level(cmd(KindLevel, 1, 0), model.LevelHA), with(restart, KindLevel, func(c *Config) { c.Level = model.LevelHA }), nil},
-		{"level none of ha", ha, level(cmd(KindLevel, 1, 0), model.LevelNone), with(ha, KindLevel, func(c *Config) { only(1)(c); c.Level = model.LevelNone }), nil},
-		{"level restart of ha, elsewhere", remoteHA, level(cmd(KindLevel, 1, 0), model.LevelRestart), Config{}, ErrOwnCopy},
-		{"level by the other", ha, level(cmd(KindLevel, 2, 0), model.LevelRestart), Config{}, ErrProposer},
-		{"level that it has", ha, level(cmd(KindLevel, 1, 0), model.LevelHA), Config{}, ErrLevel},
+		{"level ft of ha", ha, level(proposed(KindLevel, 1, 0), model.LevelFT), with(ha, KindLevel, func(c *Config) { only(1)(c); c.Level = model.LevelFT }), nil},
+		{"level ha of ft", ft, level(proposed(KindLevel, 1, 0), model.LevelHA), with(ft, KindLevel, func(c *Config) { only(1)(c); c.Level = model.LevelHA }), nil},
+		{"level restart of ha", ha, level(proposed(KindLevel, 1, 0), model.LevelRestart), with(ha, KindLevel, func(c *Config) { c.Level = model.LevelRestart }), nil},
+		{"level ha of restart", restart, level(proposed(KindLevel, 1, 0), model.LevelHA), with(restart, KindLevel, func(c *Config) { c.Level = model.LevelHA }), nil},
+		{"level none of ha", ha, level(proposed(KindLevel, 1, 0), model.LevelNone), with(ha, KindLevel, func(c *Config) { only(1)(c); c.Level = model.LevelNone }), nil},
+		{"level restart of ha, elsewhere", remoteHA, level(proposed(KindLevel, 1, 0), model.LevelRestart), Config{}, ErrOwnCopy},
+		{"level by the other", ha, level(proposed(KindLevel, 2, 0), model.LevelRestart), Config{}, ErrProposer},
+		{"level that it has", ha, level(proposed(KindLevel, 1, 0), model.LevelHA), Config{}, ErrLevel},
 
 		{"grow", small, grows(1, 9), with(small, KindGrow, func(c *Config) { only(1)(c); c.Disk.Extents = 9 }), nil},
 		{"grow while it is off", off, grows(1, 9), with(off, KindGrow, func(c *Config) { only(1)(c); c.Disk.Extents = 9 }), nil},
@@ -147,16 +147,16 @@ func TestCheck(t *testing.T) {
 		{"grow by the other", small, grows(2, 9), Config{}, ErrProposer},
 		{"grow what has no size", ha, grows(1, 9), Config{}, ErrSpace},
 
-		{"bump", ft, cmd(KindBump, 1, 0), with(ft, KindBump, nil), nil},
-		{"bump by the secondary", ft, cmd(KindBump, 2, 0), Config{}, ErrProposer},
-		{"fault", ft, cmd(KindFault, 1, 1), Config{}, ErrLevel},
-		{"no kind", ft, cmd(0, 1, 1), Config{}, ErrLevel},
+		{"bump", ft, proposed(KindBump, 1, 0), with(ft, KindBump, nil), nil},
+		{"bump by the secondary", ft, proposed(KindBump, 2, 0), Config{}, ErrProposer},
+		{"fault", ft, proposed(KindFault, 1, 1), Config{}, ErrLevel},
+		{"no kind", ft, proposed(0, 1, 1), Config{}, ErrLevel},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			got, err := Check(c.cur, c.cmd)
+			got, err := Check(c.cur, c.change)
 			require.ErrorIs(t, err, c.err)
 			if c.err == nil {
-				c.want.By = c.cmd.By
+				c.want.By = c.change.By
 				require.Equal(t, c.want, got)
 				require.NoError(t, got.Validate())
 			} else {

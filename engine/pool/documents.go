@@ -37,7 +37,7 @@ func (s *State) Document(key model.DocumentKey) model.Document {
 func (s *State) Documents() []model.Document { return s.documents }
 
 // DocumentKey returns the key of the document that the command writes.
-func (c *Command) DocumentKey() model.DocumentKey {
+func (c *Change) DocumentKey() model.DocumentKey {
 	key := model.DocumentKey{Node: c.Node, VM: c.VM, Number: c.Number}
 	if c.Kind.ForVM() {
 		key.Node = model.NoNode
@@ -47,20 +47,20 @@ func (c *Command) DocumentKey() model.DocumentKey {
 
 // checkDocument returns why a document cannot be written, or nil. A VM's may be written before the VM exists. One that comes with the
 // VM takes the place of whatever is there.
-func (s *State) checkDocument(cmd *Command) error {
-	key := cmd.DocumentKey()
+func (s *State) checkDocument(change *Change) error {
+	key := change.DocumentKey()
 	before := s.Document(key)
 	switch {
-	case !s.members.All().Has(cmd.By):
+	case !s.members.All().Has(change.By):
 		return ErrProposer
-	case key.Node != model.NoNode && key.VM != 0 || len(cmd.Data) > model.MaxDocument:
+	case key.Node != model.NoNode && key.VM != 0 || len(change.Data) > model.MaxDocument:
 		return ErrDocument
 	case key.Node != model.NoNode && !s.members.All().Has(key.Node):
 		return fmt.Errorf("%w: %d", ErrMember, key.Node)
-	case cmd.Kind == KindDocument && before.Revision != uint64(cmd.Expect):
-		return fmt.Errorf("%w: its revision is %d, not %d", ErrRevision, before.Revision, cmd.Expect)
+	case change.Kind == KindDocument && before.Revision != uint64(change.Expect):
+		return fmt.Errorf("%w: its revision is %d, not %d", ErrRevision, before.Revision, change.Expect)
 	}
-	return s.checkRoom(len(cmd.Data)-len(before.Data), 1)
+	return s.checkRoom(len(change.Data)-len(before.Data), 1)
 }
 
 // checkRoom returns an error unless a number of documents can grow by some bytes in all.
@@ -98,17 +98,17 @@ func Together(writes ...model.Order) model.Order {
 }
 
 // Writes returns one command for each document that c writes or removes. Malformed Data of KindDocuments writes none.
-func (c *Command) Writes() (writes []Command) {
+func (c *Change) Writes() (writes []Change) {
 	if c.Kind != KindDocuments {
 		if c.Kind == KindDocument || c.Data != "" {
-			return []Command{*c}
+			return []Change{*c}
 		}
 		return nil
 	}
 	d := newDecoder([]byte(c.Data))
 	for d.err == nil && d.at < len(d.data) {
 		w := d.document()
-		writes = append(writes, Command{
+		writes = append(writes, Change{
 			Kind: KindDocument, By: c.By, Node: w.Node, VM: w.VM, Number: w.Number, Expect: model.Gen(w.Revision), Data: w.Data,
 		})
 	}
@@ -119,14 +119,14 @@ func (c *Command) Writes() (writes []Command) {
 }
 
 // checkTogether returns why one of the writes of a KindDocuments is refused, or nil.
-func (s *State) checkTogether(cmd *Command) error {
-	writes, growth := cmd.Writes(), 0
+func (s *State) checkTogether(change *Change) error {
+	writes, growth := change.Writes(), 0
 	if len(writes) == 0 {
 		return ErrDocument
 	}
 	for i, w := range writes {
 		key := w.DocumentKey()
-		if slices.ContainsFunc(writes[:i], func(other Command) bool { return other.DocumentKey() == key }) {
+		if slices.ContainsFunc(writes[:i], func(other Change) bool { return other.DocumentKey() == key }) {
 			return ErrDocument
 		}
 		if err := s.checkRecords(w); err != nil {
@@ -138,19 +138,19 @@ func (s *State) checkTogether(cmd *Command) error {
 }
 
 // write writes the command's document, or removes it.
-func (s *State) write(cmd Command) {
-	key := cmd.DocumentKey()
+func (s *State) write(change Change) {
+	key := change.DocumentKey()
 	i, found := s.findDocument(key)
 	switch {
-	case cmd.Data == "" && found:
+	case change.Data == "" && found:
 		s.documents = slices.Delete(s.documents, i, i+1)
 		return
-	case cmd.Data == "":
+	case change.Data == "":
 		return
 	case !found:
 		s.documents = slices.Insert(s.documents, i, model.Document{DocumentKey: key})
 	}
-	s.documents[i].Revision, s.documents[i].Data = s.applied, cmd.Data
+	s.documents[i].Revision, s.documents[i].Data = s.applied, change.Data
 }
 
 // sectionDocuments marks the section of the snapshot with the documents.

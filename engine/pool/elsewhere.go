@@ -11,27 +11,27 @@ import (
 //
 // On the host of the recovery copy, or on a former home, the VM changes sites as in a fail-over or a fail-back. Any other host
 // takes the place of the home that cmd.Homes leaves out.
-func startElsewhere(cur Config, cmd Command) (Config, error) {
+func startElsewhere(cur Config, change Change) (Config, error) {
 	next, gen := cur, cur.Gen+1
 	switch {
-	case !cmd.Override || cmd.By != cmd.Node || cur.Homes.Has(cmd.Node):
-		return cur, fmt.Errorf("%w: node %d, homes %v", ErrProposer, cmd.Node, cur.Homes)
-	case cur.Hosts().Has(cmd.Node):
-		if cmd.Node != cur.Recovery { // the other former home has a recovery copy, which is of no use as a home's copy
-			next.Recovery, next.FormerSince = cmd.Node, gen
+	case !change.Override || change.By != change.Node || cur.Homes.Has(change.Node):
+		return cur, fmt.Errorf("%w: node %d, homes %v", ErrProposer, change.Node, cur.Homes)
+	case cur.Hosts().Has(change.Node):
+		if change.Node != cur.Recovery { // the other former home has a recovery copy, which is of no use as a home's copy
+			next.Recovery, next.FormerSince = change.Node, gen
 		}
 		next = changeSites(next)
-	case cmd.Homes&^cur.Homes != model.Nodes(cmd.Node) || cmd.Homes.Len() != 2:
-		return cur, fmt.Errorf("%w: %v in place of %v", ErrHomes, cmd.Homes, cur.Homes)
+	case change.Homes&^cur.Homes != model.Nodes(change.Node) || change.Homes.Len() != 2:
+		return cur, fmt.Errorf("%w: %v in place of %v", ErrHomes, change.Homes, cur.Homes)
 	default:
-		next.Homes = cmd.Homes
+		next.Homes = change.Homes
 		if next.Since = sinceOf(cur, next); cur.Recovery != model.NoNode {
 			next.History = gen
 		}
-		next = alone(next, cmd.Node)
+		next = alone(next, change.Node)
 	}
 	// The write intent of the copy is about partners of long ago.
-	if next.Off = false; next.Homes.First() == cmd.Node {
+	if next.Off = false; next.Homes.First() == change.Node {
 		next.Since[0] = gen
 	} else {
 		next.Since[1] = gen

@@ -28,13 +28,13 @@ func TestStartFromAHostThatIsNoHome(t *testing.T) {
 		"the other former home":  {away, 2, 3, model.Nodes(1, 2), 0, 10},
 	} {
 		t.Run(name, func(t *testing.T) {
-			cmd := Command{Kind: KindStart, VM: 1, Expect: 9, By: c.on, Node: c.on, Homes: model.Nodes(2, c.on), Override: true}
-			_, err := Check(c.cur, cmd)
+			change := Change{Kind: KindStart, VM: 1, Expect: 9, By: c.on, Node: c.on, Homes: model.Nodes(2, c.on), Override: true}
+			_, err := Check(c.cur, change)
 			require.ErrorIs(t, err, ErrNotHome, "earlier releases refuse it")
 
-			cmd.Relaxed = true
-			require.Equal(t, model.Protocol9, cmd.Format())
-			decoded, err := Decode(cmd.Encode())
+			change.Relaxed = true
+			require.Equal(t, model.Protocol9, change.Format())
+			decoded, err := Decode(change.Encode())
 			require.NoError(t, err)
 			next, err := Check(c.cur, decoded)
 			require.NoError(t, err)

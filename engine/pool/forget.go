@@ -43,22 +43,22 @@ func (s *State) findPast(vm model.VMID) (int, bool) {
 }
 
 // checkRecords returns why a command that is not about a VM's configuration, or brings a document with it, must be refused.
-func (s *State) checkRecords(cmd Command) error {
+func (s *State) checkRecords(change Change) error {
 	err := error(nil)
-	switch cur := s.VM(cmd.VM); {
-	case cmd.Kind != KindForget:
-		err = s.checkDocument(&cmd)
-	case !s.members.All().Has(cmd.By):
+	switch cur := s.VM(change.VM); {
+	case change.Kind != KindForget:
+		err = s.checkDocument(&change)
+	case !s.members.All().Has(change.By):
 		err = ErrProposer
 	case cur.Gen == 0:
 		err = ErrUnknownVM
-	case cur.Gen != cmd.Expect:
-		err = fmt.Errorf("%w: expected %d", ErrStale, cmd.Expect)
+	case cur.Gen != change.Expect:
+		err = fmt.Errorf("%w: expected %d", ErrStale, change.Expect)
 	case !cur.Off:
 		err = ErrNotOff
 	}
 	if err != nil {
-		return fmt.Errorf("%v of VM %d, member %d, by member %d: %w", cmd.Kind, cmd.VM, cmd.Node, cmd.By, err)
+		return fmt.Errorf("%v of VM %d, member %d, by member %d: %w", change.Kind, change.VM, change.Node, change.By, err)
 	}
 	return nil
 }

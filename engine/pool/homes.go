@@ -9,48 +9,48 @@ import (
 
 // rehome puts another host in the place of the home that is of no use any more, or beside the only one. Only
 // the primary may ask for it, as for everything that ends an exposed configuration.
-func rehome(cur Config, cmd Command) (Config, error) {
-	if err := fromPrimary(cur, cmd); err != nil {
+func rehome(cur Config, change Change) (Config, error) {
+	if err := fromPrimary(cur, change); err != nil {
 		return cur, err
 	}
-	dropped, added := cur.Homes&^cmd.Homes, cmd.Homes&^cur.Homes
+	dropped, added := cur.Homes&^change.Homes, change.Homes&^cur.Homes
 	switch {
-	case cur.KeepsHomes() && !cmd.Relaxed:
+	case cur.KeepsHomes() && !change.Relaxed:
 		return cur, ErrKeepsHomes
-	case cmd.Homes&1 != 0 || cmd.Homes.Len() != 2 || added.Len() != 1:
-		return cur, fmt.Errorf("%w: %v in place of %v", ErrHomes, cmd.Homes, cur.Homes)
+	case change.Homes&1 != 0 || change.Homes.Len() != 2 || added.Len() != 1:
+		return cur, fmt.Errorf("%w: %v in place of %v", ErrHomes, change.Homes, cur.Homes)
 	case added&cur.Hosts() != 0:
 		return cur, fmt.Errorf("%w: node %d keeps the recovery copy, or is a former home", ErrRecovery, added.First())
 	case dropped.Has(cur.Primary):
-		return cur, fmt.Errorf("%w: %v lack the primary %d", ErrNotHome, cmd.Homes, cur.Primary)
+		return cur, fmt.Errorf("%w: %v lack the primary %d", ErrNotHome, change.Homes, cur.Primary)
 	case dropped&cur.InSync != 0:
 		return cur, fmt.Errorf("%w: node %d", ErrInSync, dropped.First())
 	}
-	cur.Homes = cmd.Homes
+	cur.Homes = change.Homes
 	return cur, nil
 }
 
 // relevel gives the VM another level. Levels restart and ha keep the same of a VM, so nothing else changes between
 // them. From either to ft the secondary stays with the disk that it has, if the command says so. For any other change, what the
 // other home has was not kept for the new level. So the primary goes on alone until it has proved that the new redundancy is complete.
-func relevel(cur Config, cmd Command) (Config, error) {
+func relevel(cur Config, change Change) (Config, error) {
 	switch {
-	case cmd.Level > model.LevelFT || cmd.Level == cur.Level:
-		return cur, fmt.Errorf("%w: from %v to %v", ErrLevel, cur.Level, cmd.Level)
+	case change.Level > model.LevelFT || change.Level == cur.Level:
+		return cur, fmt.Errorf("%w: from %v to %v", ErrLevel, cur.Level, change.Level)
 	case !cur.Former.Empty():
 		return cur, ErrAway
-	case cur.Recovery != model.NoNode && cmd.Level == model.LevelNone:
-		return cur, fmt.Errorf("%w: %v with a recovery copy; remove it first", ErrLevel, cmd.Level)
+	case cur.Recovery != model.NoNode && change.Level == model.LevelNone:
+		return cur, fmt.Errorf("%w: %v with a recovery copy; remove it first", ErrLevel, change.Level)
 	case !cur.InSync.Has(cur.Primary):
 		return cur, fmt.Errorf("%w: node %d, in sync %v", ErrOwnCopy, cur.Primary, cur.InSync)
-	case cmd.By != cur.Primary:
+	case change.By != cur.Primary:
 		// The primary is alone afterwards, and only the primary knows whether it can be. If it is dead, or its disk
 		// failed, this would shut out the other home, which has all that is left of the VM.
-		return cur, fromPrimary(cur, cmd)
+		return cur, fromPrimary(cur, change)
 	}
-	same := disksOnly(cur.Level) && disksOnly(cmd.Level)
-	cur.DiskOnly = cmd.KeepCopy && cur.CanKeepCopy(cmd.Level)
-	cur.Level = cmd.Level
+	same := disksOnly(cur.Level) && disksOnly(change.Level)
+	cur.DiskOnly = change.KeepCopy && cur.CanKeepCopy(change.Level)
+	cur.Level = change.Level
 	if same || cur.DiskOnly {
 		return cur, nil
 	}

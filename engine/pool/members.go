@@ -39,12 +39,12 @@ func (m Members) mayHost(nodes model.NodeSet) error {
 }
 
 // mayRecover returns why a VM cannot have the recovery copy that cmd asks for, or nil.
-func (m Members) mayRecover(c Config, cmd Command) error {
-	host := cmd.addedHost()
+func (m Members) mayRecover(c Config, change Change) error {
+	host := change.addedHost()
 	switch {
 	case !m.Hosts.Has(host):
 		return fmt.Errorf("%w: node %d of %v", ErrMember, host, m.Hosts)
-	case c.Homes&m.Leaving != 0 && !cmd.Relaxed:
+	case c.Homes&m.Leaving != 0 && !change.Relaxed:
 		return fmt.Errorf("%w: home %v", ErrLeaving, c.Homes&m.Leaving)
 	case host == c.Recovery:
 		return nil // it gets no new copy
@@ -55,140 +55,140 @@ func (m Members) mayRecover(c Config, cmd Command) error {
 // CheckMembers returns the members that cmd makes of m in a pool with these VMs, or why it must be refused: one of the
 // errors at Check. It decides about the commands that are not for a VM. Those that are not about members leave m as it
 // is.
-func CheckMembers(m Members, vms []Config, cmd Command) (Members, error) {
-	next, err := membership(m, vms, cmd)
+func CheckMembers(m Members, vms []Config, change Change) (Members, error) {
+	next, err := membership(m, vms, change)
 	if err != nil {
-		return m, fmt.Errorf("%v of member %d by member %d: %w", cmd.Kind, cmd.Node, cmd.By, err)
+		return m, fmt.Errorf("%v of member %d by member %d: %w", change.Kind, change.Node, change.By, err)
 	}
 	return next, nil
 }
 
-func membership(m Members, vms []Config, cmd Command) (Members, error) {
-	switch cmd.Kind {
+func membership(m Members, vms []Config, change Change) (Members, error) {
+	switch change.Kind {
 	case KindOverride:
-		if !m.All().Has(cmd.By) || !m.All().Has(cmd.Node) || cmd.Expect > model.MaxEra {
+		if !m.All().Has(change.By) || !m.All().Has(change.Node) || change.Expect > model.MaxEra {
 			return m, ErrMember
 		}
 		for i := range vms {
-			if era := vms[i].Gen.Era(); cmd.Expect != 0 && uint64(cmd.Expect) <= era {
-				return m, fmt.Errorf("%w: era %d after era %d", ErrStale, cmd.Expect, era)
+			if era := vms[i].Gen.Era(); change.Expect != 0 && uint64(change.Expect) <= era {
+				return m, fmt.Errorf("%w: era %d after era %d", ErrStale, change.Expect, era)
 			}
 		}
 		return m, nil
 	case KindRenew:
-		if !m.Hosts.Has(cmd.By) {
+		if !m.Hosts.Has(change.By) {
 			return m, ErrProposer
 		}
 		return m, nil
 	case KindFault, KindRetire, KindClear, KindRepair:
-		return m, checkPart(m, cmd)
+		return m, checkPart(m, change)
 	case KindWitness:
-		return witness(m, cmd)
+		return witness(m, change)
 	case KindJoin:
-		return join(m, cmd)
+		return join(m, change)
 	case KindLeave:
-		return leave(m, vms, cmd)
+		return leave(m, vms, change)
 	case KindMaintain:
-		return maintain(m, cmd)
+		return maintain(m, change)
 	default:
-		return m, fmt.Errorf("%w: %v", ErrMember, cmd.Kind)
+		return m, fmt.Errorf("%w: %v", ErrMember, change.Kind)
 	}
 }
 
-func join(m Members, cmd Command) (Members, error) {
+func join(m Members, change Change) (Members, error) {
 	switch {
-	case !m.All().Has(cmd.By):
+	case !m.All().Has(change.By):
 		return m, ErrProposer
-	case !validNode(cmd.Node):
+	case !validNode(change.Node):
 		return m, ErrMember
-	case m.Leaving.Has(cmd.Node):
-		m.Leaving = m.Leaving.Without(cmd.Node)
-		m.Retained = m.Retained.Without(cmd.Node)
+	case m.Leaving.Has(change.Node):
+		m.Leaving = m.Leaving.Without(change.Node)
+		m.Retained = m.Retained.Without(change.Node)
 		return m, nil
-	case m.All().Has(cmd.Node):
+	case m.All().Has(change.Node):
 		return m, ErrIsMember
 	case m.Hosts.Len() >= MaxHosts:
 		return m, ErrPoolSize
 	}
-	m.Hosts = m.Hosts.With(cmd.Node)
+	m.Hosts = m.Hosts.With(change.Node)
 	return m, nil
 }
 
 // witness lets a member come or go that only votes.
-func witness(m Members, cmd Command) (Members, error) {
+func witness(m Members, change Change) (Members, error) {
 	switch {
-	case !m.All().Has(cmd.By):
+	case !m.All().Has(change.By):
 		return m, ErrProposer
-	case !validNode(cmd.Node):
+	case !validNode(change.Node):
 		return m, ErrMember
-	case cmd.Override && m.Witness != cmd.Node:
+	case change.Override && m.Witness != change.Node:
 		return m, fmt.Errorf("%w: the witness is %d", ErrMember, m.Witness)
-	case cmd.Override:
+	case change.Override:
 		m.Witness = model.NoNode
 		return m, nil
-	case m.All().Has(cmd.Node):
+	case m.All().Has(change.Node):
 		return m, ErrIsMember
 	case m.Witness != model.NoNode:
 		return m, fmt.Errorf("%w: %d", ErrWitness, m.Witness)
 	}
-	m.Witness = cmd.Node
+	m.Witness = change.Node
 	return m, nil
 }
 
-func leave(m Members, vms []Config, cmd Command) (Members, error) {
+func leave(m Members, vms []Config, change Change) (Members, error) {
 	switch {
-	case !m.All().Has(cmd.By):
+	case !m.All().Has(change.By):
 		return m, ErrProposer
-	case !m.Hosts.Has(cmd.Node):
+	case !m.Hosts.Has(change.Node):
 		return m, ErrMember
-	case cmd.Dismisses():
-		return dismiss(m, vms, cmd.Node)
-	case m.Leaving.Has(cmd.Node):
+	case change.Dismisses():
+		return dismiss(m, vms, change.Node)
+	case m.Leaving.Has(change.Node):
 		return m, ErrLeaving
-	case m.Staying().Without(cmd.Node).Len() < MinHosts:
-		return m, fmt.Errorf("%w: %v would stay", ErrPoolSize, m.Staying().Without(cmd.Node))
+	case m.Staying().Without(change.Node).Len() < MinHosts:
+		return m, fmt.Errorf("%w: %v would stay", ErrPoolSize, m.Staying().Without(change.Node))
 	}
 	for i := range vms {
-		if vms[i].Shared && vms[i].Homes.Has(cmd.Node) {
+		if vms[i].Shared && vms[i].Homes.Has(change.Node) {
 			return m, fmt.Errorf("%w: it is a home of VM %d, which has to be given another one first", ErrShared, vms[i].VM)
 		}
-		if vms[i].InSync == model.Nodes(cmd.Node) {
+		if vms[i].InSync == model.Nodes(change.Node) {
 			return m, fmt.Errorf("%w of VM %d; wait until the VM is protected", ErrOnlyCopy, vms[i].VM)
 		}
-		if err := mayRelease(&vms[i], cmd); err != nil {
+		if err := mayRelease(&vms[i], change); err != nil {
 			return m, fmt.Errorf("%w: VM %d", err, vms[i].VM)
 		}
 	}
-	m.Leaving = m.Leaving.With(cmd.Node)
-	if cmd.KeepCopy {
-		m.Retained = m.Retained.With(cmd.Node)
+	m.Leaving = m.Leaving.With(change.Node)
+	if change.KeepCopy {
+		m.Retained = m.Retained.With(change.Node)
 	}
 	return m, nil
 }
 
 // mayRelease returns why a VM's recovery copy keeps a host from leaving, or nil. Only homes are replaced without an operator.
-func mayRelease(c *Config, cmd Command) error {
+func mayRelease(c *Config, change Change) error {
 	switch {
-	case c.Former.Has(cmd.Node):
+	case c.Former.Has(change.Node):
 		return ErrFormerHome
-	case c.Recovery == cmd.Node:
+	case c.Recovery == change.Node:
 		return ErrRecoveryHost
-	case c.KeepsHomes() && c.Homes.Has(cmd.Node) && !cmd.Relaxed:
+	case c.KeepsHomes() && c.Homes.Has(change.Node) && !change.Relaxed:
 		return ErrKeepsHomes
 	}
 	return nil
 }
 
-func maintain(m Members, cmd Command) (Members, error) {
+func maintain(m Members, change Change) (Members, error) {
 	switch {
-	case !m.All().Has(cmd.By):
+	case !m.All().Has(change.By):
 		return m, ErrProposer
-	case !m.Hosts.Has(cmd.Node):
+	case !m.Hosts.Has(change.Node):
 		return m, ErrMember
-	case m.Maintenance.Has(cmd.Node) != cmd.Override:
+	case m.Maintenance.Has(change.Node) != change.Override:
 		return m, fmt.Errorf("%w: %v", ErrMaintenance, m.Maintenance)
 	}
-	m.Maintenance ^= model.Nodes(cmd.Node)
+	m.Maintenance ^= model.Nodes(change.Node)
 	return m, nil
 }
 

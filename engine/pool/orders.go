@@ -28,7 +28,7 @@ func (k Kind) Numbered() bool {
 }
 
 // OrderNumber returns the number of the order that the command is; 0: it has none.
-func (c *Command) OrderNumber() uint64 {
+func (c *Change) OrderNumber() uint64 {
 	if c.Kind.Numbered() && c.Order == 0 {
 		return uint64(c.Expect)
 	}
@@ -37,19 +37,19 @@ func (c *Command) OrderNumber() uint64 {
 
 // Void returns a command that takes the number of an order and is refused. If the log decides it first, the log never
 // carries out the order. Every version can read it.
-func (c *Command) Void() Command {
-	return Command{Kind: KindMaintain, By: c.By, Incarnation: c.Incarnation, Expect: model.Gen(c.OrderNumber())}
+func (c *Change) Void() Change {
+	return Change{Kind: KindMaintain, By: c.By, Incarnation: c.Incarnation, Expect: model.Gen(c.OrderNumber())}
 }
 
 // Decided reports whether the log decided an order that has a number, or a later one of its member. Then the log never
 // carries it out any more. The state knows that as long as the member belongs to the pool.
-func (s *State) Decided(cmd *Command) bool {
-	i, found := s.findPassed(cmd.By)
+func (s *State) Decided(change *Change) bool {
+	i, found := s.findPassed(change.By)
 	if !found {
 		return false
 	}
 	o := &s.orders[i]
-	return cmp.Or(cmp.Compare(cmd.Incarnation, o.incarnation), cmp.Compare(cmd.OrderNumber(), o.number)) <= 0
+	return cmp.Or(cmp.Compare(change.Incarnation, o.incarnation), cmp.Compare(change.OrderNumber(), o.number)) <= 0
 }
 
 func (s *State) findPassed(by model.NodeID) (int, bool) {
@@ -57,22 +57,22 @@ func (s *State) findPassed(by model.NodeID) (int, bool) {
 }
 
 // pass takes down that an order is decided, also one that is refused then. Who does not belong to the pool orders nothing.
-func (s *State) pass(cmd *Command) error {
-	number := cmd.OrderNumber()
+func (s *State) pass(change *Change) error {
+	number := change.OrderNumber()
 	if number == 0 {
 		return nil
 	}
-	if !s.members.All().Has(cmd.By) {
-		return fmt.Errorf("%v by member %d: %w", cmd.Kind, cmd.By, ErrProposer)
+	if !s.members.All().Has(change.By) {
+		return fmt.Errorf("%v by member %d: %w", change.Kind, change.By, ErrProposer)
 	}
-	if s.Decided(cmd) {
-		return fmt.Errorf("%v %d of life %d of member %d: %w", cmd.Kind, number, cmd.Incarnation, cmd.By, ErrOvertaken)
+	if s.Decided(change) {
+		return fmt.Errorf("%v %d of life %d of member %d: %w", change.Kind, number, change.Incarnation, change.By, ErrOvertaken)
 	}
-	i, found := s.findPassed(cmd.By)
+	i, found := s.findPassed(change.By)
 	if !found {
 		s.orders = slices.Insert(s.orders, i, passed{})
 	}
-	s.orders[i] = passed{by: cmd.By, incarnation: cmd.Incarnation, number: number}
+	s.orders[i] = passed{by: change.By, incarnation: change.Incarnation, number: number}
 	return nil
 }
 

@@ -11,10 +11,10 @@ import (
 )
 
 // ordersHold checks that an order was refused as decided exactly if it was, or a later one of its member, and that it is now.
-func ordersHold(t *rapid.T, s *State, decided bool, cmd *Command, result Result) {
+func ordersHold(t *rapid.T, s *State, decided bool, change *Change, result Result) {
 	require.Equal(t, decided, errors.Is(result.Refused, ErrOvertaken))
-	if cmd.OrderNumber() != 0 {
-		require.Equal(t, s.Members().All().Has(cmd.By), s.Decided(cmd), "what left is forgotten")
+	if change.OrderNumber() != 0 {
+		require.Equal(t, s.Members().All().Has(change.By), s.Decided(change), "what left is forgotten")
 	}
 }
 
@@ -25,7 +25,7 @@ func TestOrderOnce(t *testing.T) {
 	index := uint64(0)
 	maintain := func(by model.NodeID, life, number uint64, over bool) error {
 		index++
-		return s.Apply(index, Command{Kind: KindMaintain, By: by, Incarnation: life, Node: 2, Override: over, Expect: model.Gen(number)}).Refused
+		return s.Apply(index, Change{Kind: KindMaintain, By: by, Incarnation: life, Node: 2, Override: over, Expect: model.Gen(number)}).Refused
 	}
 	require.NoError(t, maintain(1, 7, 3, false))
 	require.ErrorIs(t, maintain(1, 7, 4, false), ErrMaintenance)
@@ -43,7 +43,7 @@ func TestOrderOnce(t *testing.T) {
 	s = again
 	require.ErrorIs(t, maintain(1, 8, 1, true), ErrOvertaken)
 
-	leave := Command{Kind: KindLeave, By: 1, Incarnation: 8, Node: 1, Expect: 2}
+	leave := Change{Kind: KindLeave, By: 1, Incarnation: 8, Node: 1, Expect: 2}
 	require.NoError(t, s.Apply(index+1, leave).Refused)
 	require.False(t, s.Decided(&leave), "it has left")
 }
@@ -51,7 +51,7 @@ func TestOrderOnce(t *testing.T) {
 // What the section with the orders cannot say.
 func TestOrdersDecodeErrors(t *testing.T) {
 	s := New(three)
-	require.NoError(t, s.Apply(1, Command{Kind: KindMaintain, By: 1, Node: 2}).Refused)
+	require.NoError(t, s.Apply(1, Change{Kind: KindMaintain, By: 1, Node: 2}).Refused)
 	before := s.Snapshot()
 	for want, section := range map[string][]byte{
 		"an empty list of orders":             {sectionOrders, 0},

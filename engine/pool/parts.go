@@ -51,15 +51,15 @@ func (s *State) Troubled() bool {
 func (s *State) Retired(p Part) bool { return len(s.parts) > 0 && s.Health(p).Retired }
 
 // Part returns the part that a command about parts is about.
-func (c *Command) Part() Part { return Part{Component: c.Component, Node: c.Node, VM: c.VM} }
+func (c *Change) Part() Part { return Part{Component: c.Component, Node: c.Node, VM: c.VM} }
 
 // checkPart returns why cmd cannot be about a part of the pool, or nil.
-func checkPart(m Members, cmd Command) error {
-	p := cmd.Part()
+func checkPart(m Members, change Change) error {
+	p := change.Part()
 	switch {
-	case !m.All().Has(cmd.By):
+	case !m.All().Has(change.By):
 		return ErrProposer
-	case cmd.Kind == KindClear && p == Part{}:
+	case change.Kind == KindClear && p == Part{}:
 		return nil
 	case p.Component == 0 || p.Component >= model.NumComponents:
 		return fmt.Errorf("%w: %v", ErrMember, p.Component)
@@ -67,27 +67,27 @@ func checkPart(m Members, cmd Command) error {
 		return fmt.Errorf("%w: %v", ErrMember, p.Component)
 	case (p.VM != 0) != (p.Component == model.ComponentVM || p.Component == model.ComponentDisk):
 		return fmt.Errorf("%w: %v of VM %d", ErrMember, p.Component, p.VM)
-	case !cmd.Repair.Valid():
-		return fmt.Errorf("%w: a rule of mode %d with an MTBF of %v", ErrMember, cmd.Repair.Mode, cmd.Repair.MTBF)
+	case !change.Repair.Valid():
+		return fmt.Errorf("%w: a rule of mode %d with an MTBF of %v", ErrMember, change.Repair.Mode, change.Repair.MTBF)
 	}
 	return nil
 }
 
 // checkRetire returns why a part is not to be taken out of service, or nil. Since that was asked for, its rule may have
 // changed, or somebody may have cleared its faults.
-func (s *State) checkRetire(cmd Command) error {
-	h := s.Health(cmd.Part())
-	if h.Rule.Mode != model.RepairByMTBF || h.Faults < uint64(cmd.Expect) {
+func (s *State) checkRetire(change Change) error {
+	h := s.Health(change.Part())
+	if h.Rule.Mode != model.RepairByMTBF || h.Faults < uint64(change.Expect) {
 		return fmt.Errorf("%v of %v of member %d, VM %d, by member %d: %w: %d faults of %d, and the rule of mode %d",
-			cmd.Kind, cmd.Component, cmd.Node, cmd.VM, cmd.By, ErrStale, h.Faults, cmd.Expect, h.Rule.Mode)
+			change.Kind, change.Component, change.Node, change.VM, change.By, ErrStale, h.Faults, change.Expect, h.Rule.Mode)
 	}
 	return nil
 }
 
 // service applies a command about a part.
-func (s *State) service(cmd Command) {
-	p := cmd.Part()
-	if cmd.Kind == KindClear {
+func (s *State) service(change Change) {
+	p := change.Part()
+	if change.Kind == KindClear {
 		for i := range s.parts {
 			if h := &s.parts[i]; p == (Part{}) || h.Part == p {
 				h.Faults, h.Retired = 0, false
@@ -100,11 +100,11 @@ func (s *State) service(cmd Command) {
 	if !found {
 		s.parts = slices.Insert(s.parts, i, Health{Part: p})
 	}
-	switch cmd.Kind {
+	switch change.Kind {
 	case KindRetire:
 		s.parts[i].Retired = true
 	case KindRepair:
-		s.parts[i].Rule = cmd.Repair
+		s.parts[i].Rule = change.Repair
 		s.dropEmpty()
 	default:
 		s.parts[i].Faults++

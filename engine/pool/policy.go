@@ -79,42 +79,42 @@ func (s *State) third(vm model.VMID, candidates model.NodeSet, named bool) (mode
 
 // admit returns why a VM must not get the homes or the level of next, which cmd makes. Only commands that choose them are
 // asked: nothing keeps a VM from going on where its copy is.
-func (s *State) admit(cmd Command, next *Config) error {
-	if s.rules.Empty() || cmd.Kind == KindRehome && planted.On(planted.RehomeUnruled) {
+func (s *State) admit(change Change, next *Config) error {
+	if s.rules.Empty() || change.Kind == KindRehome && planted.On(planted.RehomeUnruled) {
 		return nil
 	}
 	var err error
-	switch v := s.View(); cmd.Kind {
+	switch v := s.View(); change.Kind {
 	case KindCreate, KindRehome:
-		err = v.Admit(cmd.VM, next.Level, next.Primary, next.Homes.Other(next.Primary))
+		err = v.Admit(change.VM, next.Level, next.Primary, next.Homes.Other(next.Primary))
 	case KindLevel:
-		err = v.Raise(cmd.VM, next.Level)
+		err = v.Raise(change.VM, next.Level)
 	case KindAddRecovery:
-		if host := cmd.addedHost(); !s.VM(cmd.VM).Hosts().Has(host) { // else the room is reserved already
-			err = v.Cover(cmd.VM, host)
+		if host := change.addedHost(); !s.VM(change.VM).Hosts().Has(host) { // else the room is reserved already
+			err = v.Cover(change.VM, host)
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("%v of VM %d by member %d: %w: %w", cmd.Kind, cmd.VM, cmd.By, ErrPolicy, err)
+		return fmt.Errorf("%v of VM %d by member %d: %w: %w", change.Kind, change.VM, change.By, ErrPolicy, err)
 	}
 	return nil
 }
 
 // checkPolicy returns why a statement must be refused.
-func (s *State) checkPolicy(cmd Command) error {
+func (s *State) checkPolicy(change Change) error {
 	var err error
 	switch {
-	case !s.members.All().Has(cmd.By):
+	case !s.members.All().Has(change.By):
 		err = ErrProposer
-	case cmd.Policy.Kind == model.PolicyHost && !s.members.Hosts.Has(cmd.Node):
-		err = fmt.Errorf("%w: %d", ErrMember, cmd.Node)
+	case change.Policy.Kind == model.PolicyHost && !s.members.Hosts.Has(change.Node):
+		err = fmt.Errorf("%w: %d", ErrMember, change.Node)
 	default:
-		if err = s.rules.Check(cmd.Node, cmd.VM, cmd.Policy); err != nil {
+		if err = s.rules.Check(change.Node, change.VM, change.Policy); err != nil {
 			err = fmt.Errorf("%w: %w", ErrPolicy, err)
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("%v of a %v by member %d: %w", cmd.Kind, cmd.Policy.Kind, cmd.By, err)
+		return fmt.Errorf("%v of a %v by member %d: %w", change.Kind, change.Policy.Kind, change.By, err)
 	}
 	return nil
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // drawPolicy gives a command of KindPolicy something to state.
-func drawPolicy(t *rapid.T, c *Command) {
+func drawPolicy(t *rapid.T, c *Change) {
 	number := func(what string, limit int) int { return rapid.IntRange(0, limit).Draw(t, what) }
 	c.Policy = model.Policy{
 		Kind: model.PolicyKind(number("policy", int(model.NumPolicies))), Site: model.Site(number("site", 2)), Memory: uint32(number("memory", 3)),
@@ -39,27 +39,27 @@ func known(p model.Policy) bool {
 
 // rulesHold demands that only statements change rules, and that they stay valid and about hosts of the pool. No VM
 // may get homes that the rules do not allow.
-func rulesHold(t *rapid.T, s *State, cmd *Command, ok bool) {
+func rulesHold(t *rapid.T, s *State, change *Change, ok bool) {
 	require.NoError(t, s.Rules().Validate())
 	for _, h := range s.Rules().Hosts {
 		require.True(t, s.Members().Hosts.Has(h.Node))
 	}
-	if ok && cmd.Kind == KindPolicy {
-		require.True(t, s.Rules().Stated(cmd.Node, cmd.VM, cmd.Policy))
+	if ok && change.Kind == KindPolicy {
+		require.True(t, s.Rules().Stated(change.Node, change.VM, change.Policy))
 	}
-	if ok && cmd.Kind == KindCreate {
+	if ok && change.Kind == KindCreate {
 		v := s.View()
 		for _, b := range v.Broken() {
-			require.NotEqual(t, cmd.VM, b.VM, v.Describe(b))
-			require.NotEqual(t, cmd.VM, b.Other, v.Describe(b))
-			require.False(t, b.Kind == policy.BreachRoom && cmd.Homes.Has(b.Node) && cmd.Level != model.LevelNone && s.Rules().VM(cmd.VM).Memory > 0, v.Describe(b))
+			require.NotEqual(t, change.VM, b.VM, v.Describe(b))
+			require.NotEqual(t, change.VM, b.Other, v.Describe(b))
+			require.False(t, b.Kind == policy.BreachRoom && change.Homes.Has(b.Node) && change.Level != model.LevelNone && s.Rules().VM(change.VM).Memory > 0, v.Describe(b))
 		}
 	}
 }
 
 // stateRules states one thing of each kind, from place index of the log on.
 func stateRules(s *State, index uint64) uint64 {
-	for _, c := range []Command{
+	for _, c := range []Change{
 		{Node: 1, Policy: model.Policy{Kind: model.PolicyHost, Site: 1, Memory: 4096}},
 		{Node: 2, Policy: model.Policy{Kind: model.PolicyHost, Site: 2, Memory: 2048}},
 		{VM: 1, Policy: model.Policy{Kind: model.PolicyVM, Memory: 1024, Sites: model.SiteOther}},
@@ -78,7 +78,7 @@ func stateRules(s *State, index uint64) uint64 {
 func TestPolicyCommands(t *testing.T) {
 	s := New(three)
 	next := stateRules(s, 1)
-	apply := func(c Command) Result {
+	apply := func(c Change) Result {
 		next++
 		return s.Apply(next, c)
 	}
@@ -92,14 +92,14 @@ func TestPolicyCommands(t *testing.T) {
 	require.Equal(t, s.Rules(), again.Rules())
 
 	host := model.Policy{Kind: model.PolicyHost, Memory: 1}
-	require.ErrorIs(t, apply(Command{Kind: KindPolicy, By: 7, Node: 1, Policy: host}).Refused, ErrProposer)
-	require.ErrorIs(t, apply(Command{Kind: KindPolicy, By: 1, Node: 4, Policy: host}).Refused, ErrMember, "the witness has no room")
-	refused := apply(Command{Kind: KindPolicy, By: 1, Node: 1, VM: 3, Policy: host}).Refused
+	require.ErrorIs(t, apply(Change{Kind: KindPolicy, By: 7, Node: 1, Policy: host}).Refused, ErrProposer)
+	require.ErrorIs(t, apply(Change{Kind: KindPolicy, By: 1, Node: 4, Policy: host}).Refused, ErrMember, "the witness has no room")
+	refused := apply(Change{Kind: KindPolicy, By: 1, Node: 1, VM: 3, Policy: host}).Refused
 	require.ErrorIs(t, refused, ErrPolicy)
 	require.ErrorIs(t, refused, policy.ErrStatement)
 
-	create := func(vm model.VMID, primary, second model.NodeID) Command {
-		return Command{Kind: KindCreate, VM: vm, By: 1, Node: primary, Level: model.LevelHA, Homes: model.Nodes(primary, second)}
+	create := func(vm model.VMID, primary, second model.NodeID) Change {
+		return Change{Kind: KindCreate, VM: vm, By: 1, Node: primary, Level: model.LevelHA, Homes: model.Nodes(primary, second)}
 	}
 	refused = apply(create(1, 1, 3)).Refused
 	require.ErrorIs(t, refused, policy.ErrNoPlace)
@@ -116,42 +116,42 @@ func TestPolicyCommands(t *testing.T) {
 func TestPolicyOfLevels(t *testing.T) {
 	s := New(three)
 	next := stateRules(s, 1)
-	apply := func(c Command) Result {
+	apply := func(c Change) Result {
 		next++
 		c.By = 1
 		return s.Apply(next, c)
 	}
-	create := func(vm model.VMID, primary, second model.NodeID, level model.Level) Command {
-		return Command{Kind: KindCreate, VM: vm, Node: primary, Level: level, Homes: model.Nodes(primary, second)}
+	create := func(vm model.VMID, primary, second model.NodeID, level model.Level) Change {
+		return Change{Kind: KindCreate, VM: vm, Node: primary, Level: level, Homes: model.Nodes(primary, second)}
 	}
 	require.True(t, apply(create(9, 1, 2, model.LevelNone)).OK)
 	require.True(t, apply(create(1, 1, 2, model.LevelHA)).OK)
-	require.EqualError(t, apply(Command{Kind: KindLevel, VM: 9, Expect: 1, Level: model.LevelFT}).Refused,
+	require.EqualError(t, apply(Change{Kind: KindLevel, VM: 9, Expect: 1, Level: model.LevelFT}).Refused,
 		"level of VM 9 by member 1: policies do not allow it: no place for the VM: host 2: 1024 of 2048 MiB used or reserved, 2048 needed")
-	require.True(t, apply(Command{Kind: KindLevel, VM: 1, Expect: 1, Level: model.LevelFT}).OK)
-	require.True(t, apply(Command{Kind: KindPolicy, Node: 2, Policy: model.Policy{Kind: model.PolicyHost, Site: 2, Memory: 3072}}).OK)
-	require.True(t, apply(Command{Kind: KindLevel, VM: 9, Expect: 1, Level: model.LevelFT}).OK)
+	require.True(t, apply(Change{Kind: KindLevel, VM: 1, Expect: 1, Level: model.LevelFT}).OK)
+	require.True(t, apply(Change{Kind: KindPolicy, Node: 2, Policy: model.Policy{Kind: model.PolicyHost, Site: 2, Memory: 3072}}).OK)
+	require.True(t, apply(Change{Kind: KindLevel, VM: 9, Expect: 1, Level: model.LevelFT}).OK)
 }
 
 // Whoever loses a home is not given another against the rules, and what was stated of a host goes with it.
 func TestPolicyOfThirdHomes(t *testing.T) {
 	s := New(Members{Hosts: model.Nodes(1, 2, 3, 4)})
 	next := stateRules(s, 1)
-	apply := func(c Command) Result {
+	apply := func(c Change) Result {
 		next++
 		c.By = 1
 		return s.Apply(next, c)
 	}
-	require.True(t, apply(Command{Kind: KindCreate, VM: 1, Node: 1, Level: model.LevelFT, Homes: model.Nodes(1, 2)}).OK)
+	require.True(t, apply(Change{Kind: KindCreate, VM: 1, Node: 1, Level: model.LevelFT, Homes: model.Nodes(1, 2)}).OK)
 	_, err := s.Third(1, model.Nodes(1, 3, 4))
 	require.EqualError(t, err, "no place for the VM: host 3: its site is not set; host 4: its site is not set")
-	require.ErrorIs(t, apply(Command{Kind: KindRehome, VM: 1, Expect: 1, Homes: model.Nodes(1, 3)}).Refused, ErrPolicy)
-	require.True(t, apply(Command{Kind: KindPolicy, Node: 4, Policy: model.Policy{Kind: model.PolicyHost, Site: 9}}).OK)
+	require.ErrorIs(t, apply(Change{Kind: KindRehome, VM: 1, Expect: 1, Homes: model.Nodes(1, 3)}).Refused, ErrPolicy)
+	require.True(t, apply(Change{Kind: KindPolicy, Node: 4, Policy: model.Policy{Kind: model.PolicyHost, Site: 9}}).OK)
 	third, err := s.Third(1, model.Nodes(1, 3, 4))
 	require.NoError(t, err)
 	require.Equal(t, model.NodeID(4), third)
-	require.True(t, apply(Command{Kind: KindRehome, VM: 1, Expect: 1, Homes: model.Nodes(1, 4)}).OK)
-	require.True(t, apply(Command{Kind: KindLeave, Node: 2}).OK)
+	require.True(t, apply(Change{Kind: KindRehome, VM: 1, Expect: 1, Homes: model.Nodes(1, 4)}).OK)
+	require.True(t, apply(Change{Kind: KindLeave, Node: 2}).OK)
 	require.Equal(t, policy.Host{Node: 2}, s.Rules().Host(2))
 	require.Equal(t, policy.Host{Node: 4, Site: 9}, s.Rules().Host(4))
 }
@@ -184,8 +184,8 @@ func TestRestoreRefusesWrongRules(t *testing.T) {
 
 func TestOldSnapshotsAreRead(t *testing.T) {
 	s := New(three)
-	s.Apply(1, Command{Kind: KindCreate, VM: 1, By: 1, Node: 1, Level: model.LevelHA, Homes: model.Nodes(1, 2)})
-	s.Apply(2, Command{Kind: KindRehome, VM: 1, Expect: 1, By: 1, Homes: model.Nodes(1, 3)})
+	s.Apply(1, Change{Kind: KindCreate, VM: 1, By: 1, Node: 1, Level: model.LevelHA, Homes: model.Nodes(1, 2)})
+	s.Apply(2, Change{Kind: KindRehome, VM: 1, Expect: 1, By: 1, Homes: model.Nodes(1, 3)})
 	old := s.Snapshot()
 	stateRules(s, 3)
 	s.applied = 2

@@ -4,21 +4,21 @@ import "holdfast/engine/model"
 
 // power switches a VM off, or on again. While it is off its configuration stays as it is, but for what the host that still ends the guest
 // finds out.
-func power(cur Config, cmd Command) (Config, error) {
+func power(cur Config, change Change) (Config, error) {
 	switch {
-	case cmd.Kind == KindOff && cur.Off:
+	case change.Kind == KindOff && cur.Off:
 		return cur, ErrOff
-	case cmd.Kind == KindOn && !cur.Off:
+	case change.Kind == KindOn && !cur.Off:
 		return cur, ErrNotOff
 	}
-	if cmd.Kind == KindOn && cmd.Data != "" && cmd.Disk != (model.Space{}) {
-		cmd.By = cur.Primary // no guest runs, so any member may ask
+	if change.Kind == KindOn && change.Data != "" && change.Disk != (model.Space{}) {
+		change.By = cur.Primary // no guest runs, so any member may ask
 		var err error
-		if cur, err = grow(cur, cmd); err != nil {
+		if cur, err = grow(cur, change); err != nil {
 			return cur, err
 		}
 	}
-	cur.Off = cmd.Kind == KindOff
+	cur.Off = change.Kind == KindOff
 	if cur.Off || cur.Protection() != model.LevelFT {
 		return cur, nil
 	}
@@ -30,7 +30,7 @@ func power(cur Config, cmd Command) (Config, error) {
 
 // whileOff reports whether the command can be about a VM that is off. An operator starts it. The host that ends its
 // guest keeps its copies right. Its disk grows, and its recovery copy comes and goes.
-func (c *Command) whileOff() bool {
+func (c *Change) whileOff() bool {
 	switch c.Kind {
 	case KindStart:
 		return c.Override

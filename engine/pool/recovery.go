@@ -45,59 +45,59 @@ func (c Config) KeepsHomes() bool { return c.Recovery != model.NoNode || !c.Form
 // returns, and the host with the recovery copy.
 func (c Config) Hosts() model.NodeSet { return (c.Homes | c.Former).With(c.Recovery) }
 
-func recovery(cur Config, cmd Command) (Config, error) {
-	switch cmd.Kind {
+func recovery(cur Config, change Change) (Config, error) {
+	switch change.Kind {
 	case KindAddRecovery:
-		if cmd.replacesFormerHome() {
-			return replaceFormerHome(cur, cmd)
+		if change.replacesFormerHome() {
+			return replaceFormerHome(cur, change)
 		}
-		return addRecovery(cur, cmd)
+		return addRecovery(cur, change)
 	case KindRemoveRecovery:
-		return removeRecovery(cur, cmd)
+		return removeRecovery(cur, change)
 	case KindFailOver:
-		return failOver(cur, cmd)
+		return failOver(cur, change)
 	default:
-		return failBack(cur, cmd)
+		return failBack(cur, change)
 	}
 }
 
 // addRecovery gives a VM a recovery copy, changes the target of the one that it has, or moves that. After a fail-over the copy is
 // the VM's way back, so it moves to the other former home, or to a host that becomes a former home in place of the present one.
-func addRecovery(cur Config, cmd Command) (Config, error) {
-	retargets := cmd.Node == cur.Recovery && cmd.TargetMS != cur.TargetMS
+func addRecovery(cur Config, change Change) (Config, error) {
+	retargets := change.Node == cur.Recovery && change.TargetMS != cur.TargetMS
 	failedOver := !cur.Former.Empty()
-	moves := cmd.Node != cur.Recovery && (failedOver || cmd.KeepCopy)
+	moves := change.Node != cur.Recovery && (failedOver || change.KeepCopy)
 	switch {
-	case cur.Recovery != model.NoNode && !(cmd.Relaxed && (retargets || moves)):
+	case cur.Recovery != model.NoNode && !(change.Relaxed && (retargets || moves)):
 		return cur, fmt.Errorf("%w: it is on %d", ErrRecovery, cur.Recovery)
-	case !validNode(cmd.Node) || cur.Homes.Has(cmd.Node):
-		return cur, fmt.Errorf("%w: node %d, homes %v", ErrRecovery, cmd.Node, cur.Homes)
-	case cmd.TargetMS == 0:
+	case !validNode(change.Node) || cur.Homes.Has(change.Node):
+		return cur, fmt.Errorf("%w: node %d, homes %v", ErrRecovery, change.Node, cur.Homes)
+	case change.TargetMS == 0:
 		return cur, ErrTarget
 	case cur.Level == model.LevelNone:
 		return cur, fmt.Errorf("%w: %v", ErrLevel, cur.Level)
-	case cur.Since != [2]model.Gen{} && !cmd.Relaxed:
+	case cur.Since != [2]model.Gen{} && !change.Relaxed:
 		return cur, fmt.Errorf("%w: since generations %v", ErrMoved, cur.Since)
-	case tooEarly(cur, cmd):
+	case tooEarly(cur, change):
 		return cur, ErrExposed
 	}
-	if cur.TargetMS = cmd.TargetMS; retargets {
+	if cur.TargetMS = change.TargetMS; retargets {
 		return cur, nil
 	}
-	if cur.Former.Has(cmd.Node) {
+	if cur.Former.Has(change.Node) {
 		cur.FormerSince = cur.Gen + 1 // the other one has a recovery copy in some state, which is of no use as a home's copy
 	} else if failedOver {
-		cur.Former = cur.Former.Without(cur.Recovery).With(cmd.Node)
+		cur.Former = cur.Former.Without(cur.Recovery).With(change.Node)
 	}
-	cur.Recovery, cur.History = cmd.Node, cur.Gen+1
+	cur.Recovery, cur.History = change.Node, cur.Gen+1
 	return cur, nil
 }
 
 // replacesFormerHome reports whether a KindAddRecovery is about the former home that does not have the recovery copy.
-func (c *Command) replacesFormerHome() bool { return c.KeepCopy && !c.Homes.Empty() }
+func (c *Change) replacesFormerHome() bool { return c.KeepCopy && !c.Homes.Empty() }
 
 // addedHost returns the host to which a KindAddRecovery gives a part in the VM, unless it has one already.
-func (c *Command) addedHost() model.NodeID {
+func (c *Change) addedHost() model.NodeID {
 	if c.replacesFormerHome() {
 		return c.Homes.Without(c.Node).First()
 	}
@@ -105,27 +105,27 @@ func (c *Command) addedHost() model.NodeID {
 }
 
 // replaceFormerHome names another host that gets the VM's second copy after a fail-back. The recovery copy goes on as it is.
-func replaceFormerHome(cur Config, cmd Command) (Config, error) {
+func replaceFormerHome(cur Config, change Change) (Config, error) {
 	switch {
-	case cmd.Node != cur.Recovery || !cur.Former.Has(cmd.Node):
-		return cur, fmt.Errorf("%w: node %d, recovery copy on %d, former homes %v", ErrRecovery, cmd.Node, cur.Recovery, cur.Former)
-	case cmd.Homes.Len() != 2 || !cmd.Homes.Has(cmd.Node) || cur.Hosts().Has(cmd.addedHost()):
-		return cur, fmt.Errorf("%w: %v in place of %v", ErrHomes, cmd.Homes, cur.Former)
-	case tooEarly(cur, cmd):
+	case change.Node != cur.Recovery || !cur.Former.Has(change.Node):
+		return cur, fmt.Errorf("%w: node %d, recovery copy on %d, former homes %v", ErrRecovery, change.Node, cur.Recovery, cur.Former)
+	case change.Homes.Len() != 2 || !change.Homes.Has(change.Node) || cur.Hosts().Has(change.addedHost()):
+		return cur, fmt.Errorf("%w: %v in place of %v", ErrHomes, change.Homes, cur.Former)
+	case tooEarly(cur, change):
 		return cur, ErrExposed
 	}
-	cur.Former, cur.FormerSince = cmd.Homes, cur.Gen+1
+	cur.Former, cur.FormerSince = change.Homes, cur.Gen+1
 	return cur, nil
 }
 
 // removeRecovery ends the recovery copy. A VM that has failed over stays where it is for good.
-func removeRecovery(cur Config, cmd Command) (Config, error) {
+func removeRecovery(cur Config, change Change) (Config, error) {
 	switch {
 	case cur.Recovery == model.NoNode:
 		return cur, ErrRecovery
 	case cur.Homes.Len() < 2:
 		return cur, ErrOneHome
-	case tooEarly(cur, cmd):
+	case tooEarly(cur, change):
 		return cur, ErrExposed
 	}
 	cur.Recovery, cur.History, cur.TargetMS = model.NoNode, 0, 0
@@ -135,24 +135,24 @@ func removeRecovery(cur Config, cmd Command) (Config, error) {
 
 // tooEarly reports whether a change of the recovery copy has to wait. Even a Relaxed one waits for the start that follows a
 // creation or KindOn: the homes can tell only by the configuration's cause that no guest's memory was lost.
-func tooEarly(cur Config, cmd Command) bool {
-	return cur.Exposed() && (!cmd.Relaxed || cur.Cause == KindCreate || cur.Cause == KindOn)
+func tooEarly(cur Config, change Change) bool {
+	return cur.Exposed() && (!change.Relaxed || cur.Cause == KindCreate || cur.Cause == KindOn)
 }
 
 // bump is for members that may have a proposal out whose fate they do not know. Those are the primary, and the host
 // with the recovery copy, which may have proposed a fail-over.
-func bump(cur Config, cmd Command) error {
-	if cmd.By == cur.Recovery {
+func bump(cur Config, change Change) error {
+	if change.By == cur.Recovery {
 		return nil
 	}
-	return fromPrimary(cur, cmd)
+	return fromPrimary(cur, change)
 }
 
 // failOver makes the recovery copy the VM's only one. What was the primary gets a recovery copy in its turn, so
 // that the VM can return without loss.
-func failOver(cur Config, cmd Command) (Config, error) {
-	if cmd.Node != cur.Recovery || cmd.By != cmd.Node {
-		return cur, fmt.Errorf("%w: node %d, recovery copy on %d", ErrRecovery, cmd.Node, cur.Recovery)
+func failOver(cur Config, change Change) (Config, error) {
+	if change.Node != cur.Recovery || change.By != change.Node {
+		return cur, fmt.Errorf("%w: node %d, recovery copy on %d", ErrRecovery, change.Node, cur.Recovery)
 	}
 	cur.Off = false
 	return changeSites(cur), nil
@@ -160,12 +160,12 @@ func failOver(cur Config, cmd Command) (Config, error) {
 
 // failBack returns the VM to its former homes, to the one that has the recovery copy. The proposer, where the VM
 // ran, says that the copy has everything.
-func failBack(cur Config, cmd Command) (Config, error) {
-	if err := fromPrimary(cur, cmd); err != nil {
+func failBack(cur Config, change Change) (Config, error) {
+	if err := fromPrimary(cur, change); err != nil {
 		return cur, err
 	}
-	if cmd.Node != cur.Recovery || !cur.Former.Has(cmd.Node) {
-		return cur, fmt.Errorf("%w: node %d, recovery copy on %d, former homes %v", ErrRecovery, cmd.Node, cur.Recovery, cur.Former)
+	if change.Node != cur.Recovery || !cur.Former.Has(change.Node) {
+		return cur, fmt.Errorf("%w: node %d, recovery copy on %d, former homes %v", ErrRecovery, change.Node, cur.Recovery, cur.Former)
 	}
 	return changeSites(cur), nil
 }

@@ -11,13 +11,13 @@ import (
 // every command that such a member can read. Command.Relaxed asks for the present ones, and makes the command one of format 8.
 
 // NeedsRelaxed reports whether the earlier rules would refuse a command that the present ones may allow.
-func (s *State) NeedsRelaxed(cmd *Command) bool {
-	c := s.VM(cmd.VM)
-	switch cmd.Kind {
+func (s *State) NeedsRelaxed(change *Change) bool {
+	c := s.VM(change.VM)
+	switch change.Kind {
 	case KindStart: // this one is of format 9
-		return cmd.Override && c.Gen != 0 && !c.Shared && !c.Homes.Has(cmd.Node)
+		return change.Override && c.Gen != 0 && !c.Shared && !c.Homes.Has(change.Node)
 	case KindLeave:
-		return slices.ContainsFunc(s.vms, func(c Config) bool { return c.KeepsHomes() && c.Homes.Has(cmd.Node) })
+		return slices.ContainsFunc(s.vms, func(c Config) bool { return c.KeepsHomes() && c.Homes.Has(change.Node) })
 	case KindRehome:
 		return c.KeepsHomes()
 	case KindAddRecovery:

@@ -93,15 +93,15 @@ func (s *State) usesOf(document model.Document, homes model.NodeSet) []Use {
 
 // Acquired returns the resources that a command adds to the documents which it writes. A device that has only got a new name, or
 // whose identity has become known, is not among them.
-func (s *State) Acquired(cmd *Command) []Use {
-	if cmd.Kind == KindCreate {
-		return s.usesOfNewVM(cmd)
+func (s *State) Acquired(change *Change) []Use {
+	if change.Kind == KindCreate {
+		return s.usesOfNewVM(change)
 	}
-	if cmd.rehomesShared() {
-		return s.usesOnNewHome(cmd)
+	if change.rehomesShared() {
+		return s.usesOnNewHome(change)
 	}
 	var acquired []Use
-	for _, write := range cmd.Writes() {
+	for _, write := range change.Writes() {
 		key, homes := write.DocumentKey(), s.VM(write.VM).Homes
 		held := s.usesOf(s.Document(key), homes)
 		for _, use := range s.usesOf(model.Document{DocumentKey: key, Data: write.Data}, homes) {
@@ -115,7 +115,7 @@ func (s *State) Acquired(cmd *Command) []Use {
 }
 
 // usesOfNewVM returns what a VM gets with its creation, which includes the documents that were written before it.
-func (s *State) usesOfNewVM(create *Command) []Use {
+func (s *State) usesOfNewVM(create *Change) []Use {
 	if create.VM == 0 { // it is refused anyway, and the documents without a VM are those of the pool and its members
 		return nil
 	}
@@ -131,7 +131,7 @@ func (s *State) usesOfNewVM(create *Command) []Use {
 }
 
 // usesOnNewHome returns the devices that a VM on shared storage takes on the host that a command makes its home.
-func (s *State) usesOnNewHome(rehome *Command) []Use {
+func (s *State) usesOnNewHome(rehome *Change) []Use {
 	added := rehome.Homes &^ s.VM(rehome.VM).Homes
 	var uses []Use
 	for _, document := range s.documents {
@@ -144,8 +144,8 @@ func (s *State) usesOnNewHome(rehome *Command) []Use {
 
 // CheckResources returns an error that wraps ErrInUse if a command would give a VM a resource of another one. It looks only at what
 // the command acquires, so the VMs of an old log that already share a resource can still be changed and removed.
-func (s *State) CheckResources(cmd *Command) error {
-	acquired := s.Acquired(cmd)
+func (s *State) CheckResources(change *Change) error {
+	acquired := s.Acquired(change)
 	if len(acquired) == 0 || planted.On(planted.DaemonSkipsDuplicateCheck) {
 		return nil
 	}

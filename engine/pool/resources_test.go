@@ -22,8 +22,8 @@ func (wordSchema) Resources(_ *State, document model.Document, _ model.NodeSet) 
 	return all
 }
 
-func createWith(vm model.VMID, document string) Command {
-	return Command{Kind: KindCreate, VM: vm, By: 1, Node: 1, Homes: model.Nodes(1, 2), Level: model.LevelHA, Number: 1, Data: document}
+func createWith(vm model.VMID, document string) Change {
+	return Change{Kind: KindCreate, VM: vm, By: 1, Node: 1, Homes: model.Nodes(1, 2), Level: model.LevelHA, Number: 1, Data: document}
 }
 
 // stateWith returns a state in which an earlier release has created a VM for each document. VM n has revision n.
@@ -37,15 +37,15 @@ func stateWith(t *testing.T, documents ...string) *State {
 }
 
 func TestExclusiveCommands(t *testing.T) {
-	rewrite := func(vm model.VMID, document string) Command {
-		return Command{Kind: KindDocument, VM: vm, By: 1, Number: 1, Expect: model.Gen(vm), Data: document}
+	rewrite := func(vm model.VMID, document string) Change {
+		return Change{Kind: KindDocument, VM: vm, By: 1, Number: 1, Expect: model.Gen(vm), Data: document}
 	}
 	both := Together(
 		model.Order{VM: 1, Number: 1, Revision: 1, Data: "db sdb=x sdd"},
 		model.Order{VM: 2, Number: 1, Revision: 2, Data: "old sdc sdd"},
 	)
 	for name, c := range map[string]struct {
-		cmd     Command
+		change  Change
 		refusal string
 	}{
 		"another name and device":       {createWith(3, "web sdd=y"), ""},
@@ -57,16 +57,16 @@ func TestExclusiveCommands(t *testing.T) {
 		"an added disk":                 {rewrite(2, "old sdc sdb=x"), "by VM 1"},
 		"a renamed device":              {rewrite(1, "db sdc=x"), ""},
 		"an identity becomes known":     {rewrite(2, "old sdc=x"), ""},
-		"two VMs in one command":        {Command{Kind: KindDocuments, By: 1, Data: both.Data}, "by VM 1"},
+		"two VMs in one command":        {Change{Kind: KindDocuments, By: 1, Data: both.Data}, "by VM 1"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			require.NoError(t, stateWith(t, "db sdb=x", "old sdc").Apply(3, c.cmd).Refused, "earlier formats keep their meaning")
+			require.NoError(t, stateWith(t, "db sdb=x", "old sdc").Apply(3, c.change).Refused, "earlier formats keep their meaning")
 
-			c.cmd.Exclusive = true
-			require.Equal(t, model.Protocol10, c.cmd.Encode()[0])
-			decoded, err := Decode(c.cmd.Encode())
+			c.change.Exclusive = true
+			require.Equal(t, model.Protocol10, c.change.Encode()[0])
+			decoded, err := Decode(c.change.Encode())
 			require.NoError(t, err)
-			require.Equal(t, c.cmd, decoded)
+			require.Equal(t, c.change, decoded)
 
 			s := stateWith(t, "db sdb=x", "old sdc")
 			before := s.Uses()
@@ -99,14 +99,14 @@ func TestSnapshotWithDuplicatesOpens(t *testing.T) {
 	uses := s.Uses()
 	require.Equal(t, []Duplicate{{uses[0], uses[2]}, {uses[1], uses[5]}}, s.Duplicates())
 
-	require.NoError(t, s.Apply(4, Command{Kind: KindOff, VM: 1, By: 1, Expect: 1}).Refused)
-	require.NoError(t, s.Apply(5, Command{Kind: KindForget, VM: 1, By: 1, Expect: 2}).Refused)
+	require.NoError(t, s.Apply(4, Change{Kind: KindOff, VM: 1, By: 1, Expect: 1}).Refused)
+	require.NoError(t, s.Apply(5, Change{Kind: KindForget, VM: 1, By: 1, Expect: 2}).Refused)
 	require.Empty(t, s.Duplicates())
 }
 
 func TestDocumentFromBeforeTheCreationIsChecked(t *testing.T) {
 	s := stateWith(t, "db sdb")
-	require.NoError(t, s.Apply(2, Command{Kind: KindDocument, VM: 2, By: 1, Number: 1, Data: "web sdb"}).Refused)
+	require.NoError(t, s.Apply(2, Change{Kind: KindDocument, VM: 2, By: 1, Number: 1, Data: "web sdb"}).Refused)
 	require.Empty(t, s.Duplicates())
 	create := createWith(2, "")
 	create.Exclusive = true

@@ -31,7 +31,7 @@ func dismiss(m Members, vms []Config, host model.NodeID) (Members, error) {
 func (k Kind) retains() bool { return k == KindLeave || k == KindAddRecovery }
 
 // Dismisses reports whether the command lets a retained host go.
-func (c *Command) Dismisses() bool { return c.Kind == KindLeave && c.KeepCopy && c.Override }
+func (c *Change) Dismisses() bool { return c.Kind == KindLeave && c.KeepCopy && c.Override }
 
 // sectionRetained marks the section of the snapshot with the retained hosts.
 const sectionRetained = 8

@@ -9,11 +9,11 @@ import (
 )
 
 func TestRetainedHost(t *testing.T) {
-	dismissal := Command{Kind: KindLeave, By: 2, Node: 2, KeepCopy: true, Override: true}
+	dismissal := Change{Kind: KindLeave, By: 2, Node: 2, KeepCopy: true, Override: true}
 	var s *State
 	// apply takes both the command and the state through their encodings.
-	apply := func(cmd Command) error {
-		decoded, err := Decode(cmd.Encode())
+	apply := func(change Change) error {
+		decoded, err := Decode(change.Encode())
 		require.NoError(t, err)
 		refused := s.Apply(s.Applied()+1, decoded).Refused
 		s, err = Restore(s.Snapshot())
@@ -22,9 +22,9 @@ func TestRetainedHost(t *testing.T) {
 	}
 	replaceHost2 := func() {
 		s = New(Members{Hosts: model.Nodes(1, 2, 3)})
-		require.NoError(t, apply(Command{Kind: KindCreate, VM: 1, By: 1, Node: 1, Level: model.LevelHA, Homes: model.Nodes(1, 2)}))
-		require.NoError(t, apply(Command{Kind: KindLeave, By: 1, Node: 2, KeepCopy: true}))
-		require.NoError(t, apply(Command{Kind: KindRehome, VM: 1, Expect: 1, By: 1, Homes: model.Nodes(1, 3)}))
+		require.NoError(t, apply(Change{Kind: KindCreate, VM: 1, By: 1, Node: 1, Level: model.LevelHA, Homes: model.Nodes(1, 2)}))
+		require.NoError(t, apply(Change{Kind: KindLeave, By: 1, Node: 2, KeepCopy: true}))
+		require.NoError(t, apply(Change{Kind: KindRehome, VM: 1, Expect: 1, By: 1, Homes: model.Nodes(1, 3)}))
 		require.Equal(t, Members{Hosts: model.Nodes(1, 2, 3), Leaving: model.Nodes(2), Retained: model.Nodes(2)}, s.Members())
 		require.Equal(t, model.Protocol12, s.Format())
 	}
@@ -35,12 +35,12 @@ func TestRetainedHost(t *testing.T) {
 	require.Less(t, s.Format(), model.Protocol12)
 
 	replaceHost2()
-	require.NoError(t, apply(Command{Kind: KindJoin, By: 1, Node: 2}))
+	require.NoError(t, apply(Change{Kind: KindJoin, By: 1, Node: 2}))
 	require.ErrorIs(t, apply(dismissal), ErrMember, "the leave was cancelled")
 	require.Equal(t, Members{Hosts: model.Nodes(1, 2, 3)}, s.Members())
 
 	replaceHost2()
-	require.NoError(t, apply(Command{Kind: KindStart, VM: 1, Expect: 2, By: 2, Node: 2, Homes: model.Nodes(2, 3), Override: true, Relaxed: true}))
+	require.NoError(t, apply(Change{Kind: KindStart, VM: 1, Expect: 2, By: 2, Node: 2, Homes: model.Nodes(2, 3), Override: true, Relaxed: true}))
 	require.ErrorIs(t, apply(dismissal), ErrLeaving, "it has the only copy")
 }
 
@@ -63,7 +63,7 @@ func TestFormerHomeIsReplaced(t *testing.T) {
 	replace.KeepCopy, replace.Homes = true, model.Nodes(1, 4)
 	p.must(addOn(3))
 	require.ErrorIs(t, p.apply(replace), ErrRecovery, "the VM has not failed over")
-	p.must(Command{Kind: KindFailOver, By: 3, Node: 3})
+	p.must(Change{Kind: KindFailOver, By: 3, Node: 3})
 	history := p.VM(1).History
 	p.must(replace)
 	replacedIn := p.VM(1).Gen
@@ -71,6 +71,6 @@ func TestFormerHomeIsReplaced(t *testing.T) {
 	require.Equal(t, model.Nodes(1, 4), p.VM(1).Former)
 	replace.Homes = model.Nodes(1, 3)
 	require.ErrorIs(t, p.apply(replace), ErrHomes)
-	p.must(Command{Kind: KindFailBack, By: 3, Node: 1})
+	p.must(Change{Kind: KindFailBack, By: 3, Node: 1})
 	require.Equal(t, replacedIn, p.VM(1).HomeSince(4), "an earlier copy there is void")
 }

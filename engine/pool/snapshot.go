@@ -248,7 +248,7 @@ func (d *decoder) parts(s *State) {
 		if d.err != nil {
 			return
 		}
-		about := Command{Kind: KindFault, By: s.members.All().First(), Component: h.Component, Node: h.Node, VM: h.VM}
+		about := Change{Kind: KindFault, By: s.members.All().First(), Component: h.Component, Node: h.Node, VM: h.VM}
 		if err := checkPart(s.members, about); err != nil || comparePart(last, h.Part) >= 0 || h.well() && h.Rule == (model.Repair{}) {
 			d.fail("%d faults of %v of member %d, VM %d (%v)", h.Faults, h.Component, h.Node, h.VM, err)
 		}

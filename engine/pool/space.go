@@ -7,20 +7,20 @@ import (
 )
 
 // grow gives the VM a larger disk. An extent never moves, and none is ever taken away.
-func grow(cur Config, cmd Command) (Config, error) {
+func grow(cur Config, change Change) (Config, error) {
 	switch {
 	case !cur.Former.Empty():
 		return cur, ErrAway
 	case cur.Recovery != model.NoNode:
 		return cur, fmt.Errorf("%w: the disk of a VM with a recovery copy keeps its size; remove the recovery copy first", ErrRecovery)
-	case !cmd.Disk.Valid() || cmd.Disk.ExtentSectors != cur.Disk.ExtentSectors || cmd.Disk.Extents <= cur.Disk.Extents:
+	case !change.Disk.Valid() || change.Disk.ExtentSectors != cur.Disk.ExtentSectors || change.Disk.Extents <= cur.Disk.Extents:
 		return cur, fmt.Errorf("%w: %d extents of %d sectors in place of %d of %d; a disk becomes larger only", ErrSpace,
-			cmd.Disk.Extents, cmd.Disk.ExtentSectors, cur.Disk.Extents, cur.Disk.ExtentSectors)
+			change.Disk.Extents, change.Disk.ExtentSectors, cur.Disk.Extents, cur.Disk.ExtentSectors)
 	case !cur.InSync.Has(cur.Primary):
 		return cur, fmt.Errorf("%w: node %d, in sync %v", ErrOwnCopy, cur.Primary, cur.InSync)
 	}
-	cur.Disk = cmd.Disk
-	return alone(cur, cur.Primary), fromPrimary(cur, cmd)
+	cur.Disk = change.Disk
+	return alone(cur, cur.Primary), fromPrimary(cur, change)
 }
 
 // sectionSpaces marks the section of the snapshot with the sizes of disks.

@@ -68,12 +68,12 @@ func (v *VM) failOver() {
 	r.target.Freeze(in == (Obstacle{}) || pending)
 	switch {
 	case in != (Obstacle{}) && pending:
-		v.proposal.make(pool.Command{Kind: pool.KindBump})
+		v.proposal.make(pool.Change{Kind: pool.KindBump})
 	case in != (Obstacle{}):
 		v.pendingMove.finish(in)
 	case r.target.Settled():
 		r.asks()
-		v.proposal.make(pool.Command{Kind: pool.KindFailOver, Node: v.Self})
+		v.proposal.make(pool.Change{Kind: pool.KindFailOver, Node: v.Self})
 	}
 }
 
@@ -123,7 +123,7 @@ func (v *VM) returns() bool {
 		return false
 	}
 	if s.last.Current() || planted.On(planted.FailBackEarly) {
-		v.proposal.make(pool.Command{Kind: pool.KindFailBack, Node: v.cfg.Recovery})
+		v.proposal.make(pool.Change{Kind: pool.KindFailBack, Node: v.cfg.Recovery})
 	}
 	return true
 }

@@ -9,10 +9,10 @@ import (
 func (v *VM) dismissPartner() bool {
 	switch p := &v.pairing; {
 	case v.cfg.InSync.Has(v.partner.home):
-		v.proposal.make(pool.Command{Kind: pool.KindDetach, Node: v.partner.home})
+		v.proposal.make(pool.Change{Kind: pool.KindDetach, Node: v.partner.home})
 		return false
 	case p.attachedIn == v.cfg.Gen:
-		v.proposal.make(pool.Command{Kind: pool.KindBump}) // the attach may still be decided
+		v.proposal.make(pool.Change{Kind: pool.KindBump}) // the attach may still be decided
 		return false
 	case p.session != 0:
 		p.abandon()
@@ -37,6 +37,6 @@ func (v *VM) replaceFormerHome() {
 	if due := max(lost.Since, spare.Since).Add(v.Timing.RehomeAfter); v.now() < due {
 		v.lookAgain(due)
 	} else {
-		v.proposal.make(pool.Command{Kind: pool.KindAddRecovery, Node: other, TargetMS: v.cfg.TargetMS, Relaxed: true})
+		v.proposal.make(pool.Change{Kind: pool.KindAddRecovery, Node: other, TargetMS: v.cfg.TargetMS, Relaxed: true})
 	}
 }

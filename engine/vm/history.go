@@ -67,11 +67,11 @@ func (v *VM) GoesOn(next *pool.Config) bool {
 	if v.cfg.Gen == 0 || next.Gen.Era() == v.cfg.Gen.Era() {
 		return true
 	}
-	override := pool.Command{Expect: model.Gen(next.Gen.Era()), By: next.By, Incarnation: next.Incarnation}
+	override := pool.Change{Expect: model.Gen(next.Gen.Era()), By: next.By, Incarnation: next.Incarnation}
 	if v.cfg.Overridden(override) == *next {
 		return true
 	}
-	asked, err := pool.Check(v.cfg, v.proposal.cmd)
+	asked, err := pool.Check(v.cfg, v.proposal.change)
 	if err != nil || asked.Overridden(override) != *next {
 		return false
 	}

@@ -14,7 +14,7 @@ func TestOverrideReplacesTheHistoryOfEveryPart(t *testing.T) {
 	v.Take(&pool.Config{VM: 7, Gen: 5, Level: model.LevelHA, Homes: model.Nodes(1, 2), Primary: 1, InSync: model.Nodes(1), Cause: pool.KindStart})
 	v.instance.force()
 	v.storage.inherit(0)
-	v.proposal.make(pool.Command{Kind: pool.KindBump})
+	v.proposal.make(pool.Change{Kind: pool.KindBump})
 	v.disk.changed = model.NewBitmap(8)
 	v.Recall(Standing{Trust: Diverged, Gen: 5})
 

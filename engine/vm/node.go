@@ -52,7 +52,7 @@ type Node interface {
 	SecondHome(vm model.VMID, among model.NodeSet) (model.NodeID, error)
 
 	// Propose asks the log for a command, if it can decide now.
-	Propose(*pool.Command)
+	Propose(*pool.Change)
 	// Fault has the log count a fault.
 	Fault(pool.Part)
 	// Answer ends the operator's order that the VM was to carry out: it came true, or met an obstacle.

@@ -90,7 +90,7 @@ func (n *node) NIC() bool                        { return true }
 func (n *node) Members() pool.Members            { return n.members }
 func (n *node) Retired(part pool.Part) bool      { return n.retired[part] }
 func (n *node) OutOfService(part pool.Part) bool { return n.retired[part] }
-func (n *node) Propose(*pool.Command)            {}
+func (n *node) Propose(*pool.Change)             {}
 func (n *node) Fault(pool.Part)                  {}
 func (n *node) Answer(_ model.VMID, in Obstacle) { n.answered = append(n.answered, in) }
 func (n *node) Leased() bool                     { return true }

@@ -9,8 +9,8 @@ import (
 // proposal is the new generation that this host asks the log for.
 type proposal struct {
 	*common
-	cmd      pool.Command // Kind 0: none
-	againAt  model.Time   // when to repeat it
+	change   pool.Change // Kind 0: none
+	againAt  model.Time  // when to repeat it
 	since    model.Time
 	repeated bool      // this round of reconcile still wants it
 	won      model.Gen // newest generation out of which this node's own proposal led
@@ -22,25 +22,25 @@ const quorumPatience = 4
 // make asks the log for a new generation out of the present one and repeats that
 // until the generation has moved, whoever moved it. Proposing twice is harmless: the log
 // compares and swaps.
-func (p *proposal) make(cmd pool.Command) {
+func (p *proposal) make(change pool.Change) {
 	now := p.now()
 	p.repeated = true
-	cmd.VM, cmd.Expect, cmd.By, cmd.Incarnation = p.id, p.cfg.Gen, p.Self, p.node.Life()
-	if cmd != p.cmd {
-		p.cmd, p.since = cmd, now
-		notice := p.notify(model.NoticeProposed, cmd.Node)
-		notice.Gen, notice.Detail = p.cfg.Gen, cmd.Kind.String()
+	change.VM, change.Expect, change.By, change.Incarnation = p.id, p.cfg.Gen, p.Self, p.node.Life()
+	if change != p.change {
+		p.change, p.since = change, now
+		notice := p.notify(model.NoticeProposed, change.Node)
+		notice.Gen, notice.Detail = p.cfg.Gen, change.Kind.String()
 	} else if now < p.againAt {
 		return
 	}
-	p.node.Propose(&cmd)
+	p.node.Propose(&change)
 	p.againAt = now.Add(p.Timing.ProposeEvery)
 	if planted.On(planted.ProposeOnce) {
 		p.againAt = model.Never
 	}
 	if p.since != model.Never && now.Sub(p.since) >= quorumPatience*p.Timing.SuspectAfter {
 		p.since = model.Never // said once
-		notice := p.notify(model.NoticeNoQuorum, cmd.Node)
+		notice := p.notify(model.NoticeNoQuorum, change.Node)
 		notice.Gen = p.cfg.Gen
 		notice.Detail = "the pool has no quorum; restore the connection to another member, or, if it is certain that the other host is dead, declare it dead"
 	}
@@ -48,7 +48,7 @@ func (p *proposal) make(cmd pool.Command) {
 
 // hurry has the next Reconcile repeat it, and reports whether there is one.
 func (p *proposal) hurry() bool {
-	if p.cmd.Kind == 0 || p.againAt == model.Never {
+	if p.change.Kind == 0 || p.againAt == model.Never {
 		return false
 	}
 	p.againAt = p.now()
@@ -56,11 +56,11 @@ func (p *proposal) hurry() bool {
 }
 
 // withdraw stops repeating a proposal whose reason is gone. It may still be decided.
-func (p *proposal) withdraw() { p.cmd, p.againAt = pool.Command{}, model.Never }
+func (p *proposal) withdraw() { p.change, p.againAt = pool.Change{}, model.Never }
 
 // settle stops repeating a proposal that this round of reconcile did not repeat.
 func (p *proposal) settle() {
-	if !p.repeated && p.cmd.Kind != 0 {
+	if !p.repeated && p.change.Kind != 0 {
 		p.withdraw()
 	}
 	p.repeated = false
@@ -71,7 +71,7 @@ func (p *proposal) decided() {
 	if p.mine() {
 		p.won = p.cfg.Gen - 1
 	}
-	if p.cmd.Kind != 0 && p.cmd.Expect < p.cfg.Gen {
+	if p.change.Kind != 0 && p.change.Expect < p.cfg.Gen {
 		p.withdraw()
 	}
 }

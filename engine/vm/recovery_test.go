@@ -51,7 +51,7 @@ func TestTakeOver(t *testing.T) {
 			n.out.Reset()
 
 			v.failOver()
-			require.Equal(t, c.want, v.proposal.cmd.Kind)
+			require.Equal(t, c.want, v.proposal.change.Kind)
 			require.Equal(t, c.refused, len(n.answered) > 0)
 			require.Equal(t, c.refused, !v.pendingMove.is(model.OrderFailOver))
 			if c.want == pool.KindFailOver {

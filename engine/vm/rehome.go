@@ -23,22 +23,22 @@ func (v *VM) rehome() bool {
 		return false // there is no second copy that could be of no use
 	}
 	to := v.successor()
-	cmd := v.rehomeCommand(to)
+	change := v.rehomeChange(to)
 	if to == model.NoNode {
 		return false
 	}
 	switch {
 	case v.cfg.InSync.Has(other):
-		v.proposal.make(pool.Command{Kind: pool.KindDetach, Node: other})
+		v.proposal.make(pool.Change{Kind: pool.KindDetach, Node: other})
 		return true
 	case p.attachedIn == v.cfg.Gen:
-		v.proposal.make(pool.Command{Kind: pool.KindBump}) // the attach may still be decided
+		v.proposal.make(pool.Change{Kind: pool.KindBump}) // the attach may still be decided
 		return true
 	case p.session != 0:
 		p.abandon()
 	}
 	v.partner.asks()
-	v.proposal.make(cmd)
+	v.proposal.make(change)
 	return true
 }
 
@@ -47,14 +47,14 @@ func (v *VM) rehome() bool {
 func (v *VM) withdrawsRehome() bool {
 	overdue := v.pendingMove.is(model.OrderReplaceHome) && v.pendingMove.Expired(v.now()) && v.partner.askedIn == v.cfg.Gen
 	if overdue {
-		v.proposal.make(pool.Command{Kind: pool.KindBump})
+		v.proposal.make(pool.Change{Kind: pool.KindBump})
 	}
 	return overdue
 }
 
-// rehomeCommand returns the command that makes a host the VM's second home.
-func (v *VM) rehomeCommand(to model.NodeID) pool.Command {
-	return pool.Command{Kind: pool.KindRehome, Homes: model.Nodes(v.Self, to), Relaxed: v.cfg.KeepsHomes(), Shared: v.cfg.Shared}
+// rehomeChange returns the command that makes a host the VM's second home.
+func (v *VM) rehomeChange(to model.NodeID) pool.Change {
+	return pool.Change{Kind: pool.KindRehome, Homes: model.Nodes(v.Self, to), Relaxed: v.cfg.KeepsHomes(), Shared: v.cfg.Shared}
 }
 
 // successor returns the host that should be the VM's second home in place of the present one. It returns NoNode if the

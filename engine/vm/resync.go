@@ -68,7 +68,7 @@ func (v *VM) secondaryBehind() bool {
 }
 
 func (v *VM) detachPartner() {
-	v.proposal.make(pool.Command{Kind: pool.KindDetach, Node: v.partner.home})
+	v.proposal.make(pool.Change{Kind: pool.KindDetach, Node: v.partner.home})
 }
 
 // partnerCanResync reports whether one of the homes is out of sync, and can be brought back without a guest.
@@ -134,7 +134,7 @@ func (v *VM) resync() {
 		v.idle.giveUp()
 	case ft && !v.cfg.DiskOnly && (!v.mine() || p.attachedIn == v.cfg.Gen):
 		// An Attach of the guest that has ended may still be decided. The copy would then count while it is partly overwritten.
-		v.proposal.make(pool.Command{Kind: pool.KindBump})
+		v.proposal.make(pool.Change{Kind: pool.KindBump})
 	case p.troubled():
 		p.disconnect()
 	case p.session == 0:
@@ -144,11 +144,11 @@ func (v *VM) resync() {
 		v.lookAgain(p.openAt)
 	case synced && copyIsLocal:
 		if v.localRecorded() {
-			v.proposal.make(pool.Command{Kind: pool.KindAttach, Node: v.Self})
+			v.proposal.make(pool.Change{Kind: pool.KindAttach, Node: v.Self})
 		}
 	case synced:
 		if v.partnerRecorded() {
-			v.proposal.make(pool.Command{Kind: pool.KindAttach, Node: v.partner.home, KeepCopy: ft})
+			v.proposal.make(pool.Change{Kind: pool.KindAttach, Node: v.partner.home, KeepCopy: ft})
 		}
 	case m.Local() == mirror.Absent:
 		if m.Connected() && v.ensureDisk() {

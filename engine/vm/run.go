@@ -143,7 +143,7 @@ func (v *VM) checkLocal() bool {
 	case !m.LocalFailed():
 		v.cannotRun(false)
 	case m.Local() != mirror.InSync && v.pairing.attachedIn == v.cfg.Gen:
-		v.proposal.make(pool.Command{Kind: pool.KindBump}) // the log may still take it in: it stays needed until then
+		v.proposal.make(pool.Change{Kind: pool.KindBump}) // the log may still take it in: it stays needed until then
 		return false
 	case m.Local() != mirror.InSync:
 		m.LocalLost(v.now(), out)
@@ -162,7 +162,7 @@ func (v *VM) checkLocal() bool {
 		v.cannotRun(true) // the instance stays until the log has the other home go on: that may be lost just now
 		return false
 	case level == model.LevelHA:
-		v.proposal.make(pool.Command{Kind: pool.KindDetach, Node: v.Self})
+		v.proposal.make(pool.Change{Kind: pool.KindDetach, Node: v.Self})
 		return false
 	default:
 		v.giveUp()
@@ -261,7 +261,7 @@ func (v *VM) join() {
 
 func (v *VM) attach(node model.NodeID, base model.Epoch) {
 	v.pairing.attaches()
-	v.proposal.make(pool.Command{Kind: pool.KindAttach, Node: node, BaseEpoch: base})
+	v.proposal.make(pool.Change{Kind: pool.KindAttach, Node: node, BaseEpoch: base})
 }
 
 // losePartner goes on without the partner: by the log's word, where it may have become a part of the VM.
@@ -272,15 +272,15 @@ func (v *VM) losePartner() {
 	}
 	switch {
 	case v.cfg.InSync.Has(other) && v.cfg.InSync.Has(v.Self):
-		v.proposal.make(pool.Command{Kind: pool.KindDetach, Node: other})
+		v.proposal.make(pool.Change{Kind: pool.KindDetach, Node: other})
 	case v.cfg.InSync.Has(other) && (p.attachedIn == v.cfg.Gen || p.primary.Failed()):
 		// Nothing but the remote copy is left. It may have refused because it once proposed to take
 		// over, and the own copy may still be taken in: a new generation settles both.
-		v.proposal.make(pool.Command{Kind: pool.KindBump})
+		v.proposal.make(pool.Change{Kind: pool.KindBump})
 	case v.cfg.InSync.Has(other):
 		p.disconnect() // wait for it
 	case p.attachedIn == v.cfg.Gen:
-		v.proposal.make(pool.Command{Kind: pool.KindBump}) // the attach may still be decided
+		v.proposal.make(pool.Change{Kind: pool.KindBump}) // the attach may still be decided
 	default:
 		p.abandon()
 	}

@@ -112,7 +112,7 @@ func (v *VM) takeUp(kind pool.Kind) {
 	if v.withdrawTickets(); v.tickets.withdrawal != 0 {
 		return // the kernel may still answer barriers (R2)
 	}
-	v.proposal.make(pool.Command{
+	v.proposal.make(pool.Change{
 		Kind: kind, Node: v.Self, KeepCopy: kind == pool.KindStart && v.keepsCopy(), Override: planted.On(planted.StartStale),
 		Relaxed: kind == pool.KindPromote && v.cfg.Protection() != model.LevelFT,
 	})

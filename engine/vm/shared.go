@@ -46,7 +46,7 @@ func (v *VM) reconcileOwner() {
 			v.showShared()
 		} else {
 			v.instance.keep() // by right until here, also where an override moved the generation
-			v.proposal.make(pool.Command{Kind: pool.KindBump})
+			v.proposal.make(pool.Change{Kind: pool.KindBump})
 		}
 	case starting:
 		if v.storage.stuck() && v.partner.able() {
@@ -76,7 +76,7 @@ func (v *VM) bringUpShared() {
 	case !settled || v.staysOff():
 	case v.cfg.Cause != pool.KindClaim && (s.away || s.state == failed || v.yields()) && v.partner.able():
 		s.passes()
-		v.proposal.make(pool.Command{Kind: pool.KindRelease, Node: v.partner.home})
+		v.proposal.make(pool.Change{Kind: pool.KindRelease, Node: v.partner.home})
 	case v.now() < i.retryAt:
 		v.lookAgain(i.retryAt)
 	case !reaches:
@@ -90,7 +90,7 @@ func (v *VM) bringUpShared() {
 	case i.stopped():
 	case s.unproven() && !v.certain():
 	default:
-		v.proposal.make(pool.Command{Kind: pool.KindStart, Node: v.Self})
+		v.proposal.make(pool.Change{Kind: pool.KindStart, Node: v.Self})
 	}
 }
 
@@ -166,7 +166,7 @@ func (v *VM) runShared() {
 			v.endShared()
 			break
 		}
-		v.proposal.make(pool.Command{Kind: pool.KindStart, Node: v.Self})
+		v.proposal.make(pool.Change{Kind: pool.KindStart, Node: v.Self})
 	default:
 		s.leave(false)
 		v.rehomeShared()
@@ -180,7 +180,7 @@ func (v *VM) rehomeShared() {
 		return
 	}
 	v.partner.asks()
-	v.proposal.make(v.rehomeCommand(v.partner.instead))
+	v.proposal.make(v.rehomeChange(v.partner.instead))
 }
 
 // vacateShared ends what a replaced home has of the VM, and reports whether nothing is left. Until then its watchdog has to run on.
@@ -207,7 +207,7 @@ func (v *VM) standBy() {
 	}
 	flags, known := v.partner.reported()
 	if known && !flags.Has(model.FlagInstance) && flags.Has(model.FlagCannotRun) || v.ownerGone() {
-		v.proposal.make(pool.Command{Kind: pool.KindClaim, Node: v.Self})
+		v.proposal.make(pool.Change{Kind: pool.KindClaim, Node: v.Self})
 	}
 }
 

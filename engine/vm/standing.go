@@ -253,7 +253,7 @@ func (v *VM) defers() bool {
 	if !flags.Has(model.FlagLost) || v.standing.Wrote && !flags.Has(model.FlagInstance) {
 		return false
 	}
-	v.proposal.make(pool.Command{Kind: pool.KindStart, Node: v.partner.home, Override: true})
+	v.proposal.make(pool.Change{Kind: pool.KindStart, Node: v.partner.home, Override: true})
 	return true
 }
 

@@ -10,7 +10,7 @@ import (
 func (v *VM) staysOff() bool {
 	v.instance.sayOff()
 	if v.instance.wentOff {
-		v.proposal.make(pool.Command{Kind: pool.KindOff})
+		v.proposal.make(pool.Change{Kind: pool.KindOff})
 	}
 	return v.cfg.Off || v.instance.wentOff
 }
@@ -53,7 +53,7 @@ func (v *VM) seekStart() {
 	if v.cfg.Protection() == model.LevelFT && v.cfg.Cause != pool.KindCreate && v.cfg.Cause != pool.KindOn && i.failedIn != v.cfg.Gen && !i.reboots {
 		i.loses()
 	}
-	v.proposal.make(pool.Command{Kind: pool.KindStart, Node: v.Self, KeepCopy: v.keepsCopy()})
+	v.proposal.make(pool.Change{Kind: pool.KindStart, Node: v.Self, KeepCopy: v.keepsCopy()})
 }
 
 // keepsCopy reports whether the other copy should stay in sync while the guest is created here. Its host can then still start the VM
@@ -87,9 +87,9 @@ func (v *VM) confirm() {
 			v.disk.fail()
 		}
 	case theirs:
-		v.proposal.make(pool.Command{Kind: pool.KindDetach, Node: v.partner.home})
+		v.proposal.make(pool.Change{Kind: pool.KindDetach, Node: v.partner.home})
 	default:
-		v.proposal.make(pool.Command{Kind: pool.KindBump})
+		v.proposal.make(pool.Change{Kind: pool.KindBump})
 	}
 }
 
@@ -148,7 +148,7 @@ func (v *VM) bootAnew() {
 		if v.cfg.Protection() == model.LevelFT {
 			v.instance.loses()
 		}
-		v.proposal.make(pool.Command{Kind: pool.KindStart, Node: v.Self})
+		v.proposal.make(pool.Change{Kind: pool.KindStart, Node: v.Self})
 	}
 }
 

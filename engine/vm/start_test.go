@@ -99,9 +99,9 @@ func TestGoesOn(t *testing.T) {
 	const life = 3
 	known := pool.Config{VM: 7, Gen: 5, Level: model.LevelFT, Homes: model.Nodes(1, 2), Primary: 1, Secondary: 2, InSync: model.Nodes(1, 2),
 		BaseEpoch: 4, Cause: pool.KindAttach, By: 1}
-	override := pool.Command{Kind: pool.KindOverride, Expect: 9, By: 3, Incarnation: 8}
+	override := pool.Change{Kind: pool.KindOverride, Expect: 9, By: 3, Incarnation: 8}
 	does := func(cfg pool.Config, kind pool.Kind, by, node model.NodeID) pool.Config {
-		next, err := pool.Check(cfg, pool.Command{Kind: kind, VM: 7, Expect: cfg.Gen, By: by, Node: node, Incarnation: life})
+		next, err := pool.Check(cfg, pool.Change{Kind: kind, VM: 7, Expect: cfg.Gen, By: by, Node: node, Incarnation: life})
 		require.NoError(t, err)
 		return next
 	}
@@ -125,7 +125,7 @@ func TestGoesOn(t *testing.T) {
 			v := n.vm()
 			v.Take(&known)
 			if c.wants {
-				v.proposal.make(pool.Command{Kind: pool.KindPromote, Node: 2})
+				v.proposal.make(pool.Change{Kind: pool.KindPromote, Node: 2})
 			}
 			next := c.found.Overridden(override)
 			require.Equal(t, c.want, v.GoesOn(&next))
@@ -145,11 +145,11 @@ func TestBootsAnew(t *testing.T) {
 	v.instance.state, v.instance.gen, v.instance.right = running, 5, right{}
 	v.disk.marks = model.NewBitmap(8)
 	v.serve(0)
-	v.proposal.make(pool.Command{Kind: pool.KindStart, Node: 1})
-	booted, err := pool.Check(v.cfg, v.proposal.cmd)
+	v.proposal.make(pool.Change{Kind: pool.KindStart, Node: 1})
+	booted, err := pool.Check(v.cfg, v.proposal.change)
 	require.NoError(t, err)
 	v.Take(&booted)
-	next := booted.Overridden(pool.Command{Kind: pool.KindOverride, Expect: 9, By: 1})
+	next := booted.Overridden(pool.Change{Kind: pool.KindOverride, Expect: 9, By: 1})
 	v.Take(&next)
 	v.run()
 	require.Equal(t, absent, v.instance.state)
@@ -227,7 +227,7 @@ func TestByRight(t *testing.T) {
 			Cause: cause, By: by, Incarnation: life}
 	}
 	start, bump, again := cfg(3, pool.KindStart, 2, 2, 1), cfg(4, pool.KindBump, 2, 2, 2), cfg(5, pool.KindBump, 2, 2, 3)
-	override := pool.Command{Kind: pool.KindOverride, Expect: 9, By: 1, Incarnation: 8}
+	override := pool.Change{Kind: pool.KindOverride, Expect: 9, By: 1, Incarnation: 8}
 	over := func(c pool.Config) pool.Config { return c.Overridden(override) }
 	after := over(again)
 	after.Gen, after.Cause, after.By = after.Gen+1, pool.KindBump, 2

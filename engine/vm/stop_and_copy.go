@@ -38,7 +38,7 @@ func (v *VM) awaitPromotion() {
 	_, acknowledged := v.pairing.primary.Base()
 	overdue := acknowledged && v.move.promotionOverdue(v.pairing.applyPatience())
 	if overdue || v.pairing.troubled() || v.abandonsSwitch() {
-		v.proposal.make(pool.Command{Kind: pool.KindBump})
+		v.proposal.make(pool.Change{Kind: pool.KindBump})
 	}
 }
 

@@ -82,7 +82,7 @@ func (m *moveCommands) planHandOvers(r request, host model.NodeID, surveys map[m
 		}
 		steps = append(steps, step)
 	}
-	leave := pool.Command{Kind: pool.KindLeave, By: m.node.Self(), Node: host, Relaxed: true}
+	leave := pool.Change{Kind: pool.KindLeave, By: m.node.Self(), Node: host, Relaxed: true}
 	if _, err := pool.CheckMembers(m.node.Members(), otherVMs, leave); err != nil {
 		return nil
 	}

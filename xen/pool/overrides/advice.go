@@ -73,7 +73,7 @@ func (c *Change) hasNewest(d Device) bool { return d.Host == c.Newest && !d.Form
 
 // Outdated returns why an order that adds a VM may boot outdated data of a dropped one, or "".
 func (t *Tracker) Outdated(order *model.Order) string {
-	create := pool.Command{Kind: pool.KindCreate, VM: order.VM, Homes: model.Nodes(order.Node), Number: order.Number, Data: order.Data}
+	create := pool.Change{Kind: pool.KindCreate, VM: order.VM, Homes: model.Nodes(order.Node), Number: order.Number, Data: order.Data}
 	uses := t.node.Pool().Acquired(&create)
 	for _, c := range t.all() {
 		if c.mayBeOutdated(uses) {

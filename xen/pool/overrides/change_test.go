@@ -12,7 +12,7 @@ import (
 )
 
 // replay applies commands of host 1 about VM 1.
-func replay(t *testing.T, common []pool.Command, more ...pool.Command) *pool.State {
+func replay(t *testing.T, common []pool.Change, more ...pool.Change) *pool.State {
 	state := pool.New(pool.Members{Hosts: model.Nodes(1, 2, 3)})
 	for _, cmd := range slices.Concat(common, more) {
 		if cmd.Kind != pool.KindOverride {
@@ -23,17 +23,17 @@ func replay(t *testing.T, common []pool.Command, more ...pool.Command) *pool.Sta
 	return state
 }
 
-func creationOf(name string) pool.Command {
-	return pool.Command{
+func creationOf(name string) pool.Change {
+	return pool.Change{
 		Kind: pool.KindCreate, Level: model.LevelHA, Node: 1, Homes: model.Nodes(1, 2), Number: node.DocumentDefinition, Data: `{"name":"` + name + `"}`,
 	}
 }
 
-var override = pool.Command{Kind: pool.KindOverride, By: 3, Node: 1, Expect: model.Gen(model.FirstEra)}
+var override = pool.Change{Kind: pool.KindOverride, By: 3, Node: 1, Expect: model.Gen(model.FirstEra)}
 
 func TestMissedDetachIsARollback(t *testing.T) {
-	common := []pool.Command{creationOf("db"), {Kind: pool.KindAttach, Node: 2}}
-	void := replay(t, common, pool.Command{Kind: pool.KindDetach, Node: 2})
+	common := []pool.Change{creationOf("db"), {Kind: pool.KindAttach, Node: 2}}
+	void := replay(t, common, pool.Change{Kind: pool.KindDetach, Node: 2})
 	want := []string{"the writes that its copy on host 2 lacks"}
 
 	preview, _ := (&Survey{2: void.Snapshot()}).Preview(replay(t, common))
@@ -46,7 +46,7 @@ func TestMissedDetachIsARollback(t *testing.T) {
 }
 
 func TestDroppedVMWhoseNumberWasForgottenAgain(t *testing.T) {
-	common, forget := []pool.Command{creationOf("old"), {Kind: pool.KindOff}}, pool.Command{Kind: pool.KindForget}
+	common, forget := []pool.Change{creationOf("old"), {Kind: pool.KindOff}}, pool.Change{Kind: pool.KindForget}
 	void, valid := replay(t, common, forget, creationOf("web")), replay(t, common, override, forget)
 	changes := compare(void, valid, forkIndex(void, valid), 1)
 	require.Len(t, changes, 1)

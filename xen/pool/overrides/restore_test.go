@@ -10,8 +10,8 @@ import (
 )
 
 func TestRestoreReportsOnlyLostWrites(t *testing.T) {
-	attach, detach := pool.Command{Kind: pool.KindAttach, Node: 2}, pool.Command{Kind: pool.KindDetach, Node: 2}
-	common := []pool.Command{creationOf("db"), attach}
+	attach, detach := pool.Change{Kind: pool.KindAttach, Node: 2}, pool.Change{Kind: pool.KindDetach, Node: 2}
+	common := []pool.Change{creationOf("db"), attach}
 	void := replay(t, common, detach)
 
 	changes := compareAfterRestore(void, replay(t, common), 3)

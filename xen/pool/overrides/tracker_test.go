@@ -15,7 +15,7 @@ import (
 // A member empties its log before it gets the snapshot of the override. Its daemon may end in between.
 func TestReplacedStateSurvivesARestart(t *testing.T) {
 	void := pool.New(pool.Members{Hosts: model.Nodes(1, 2)})
-	create := pool.Command{Kind: pool.KindCreate, VM: 1, By: 1, Node: 1, Homes: model.Nodes(1, 2), Number: node.DocumentDefinition, Data: `{"name":"web"}`}
+	create := pool.Change{Kind: pool.KindCreate, VM: 1, By: 1, Node: 1, Homes: model.Nodes(1, 2), Number: node.DocumentDefinition, Data: `{"name":"web"}`}
 	require.NoError(t, void.Apply(5, create).Refused)
 	cfg := Config{State: t.TempDir()}
 
@@ -28,7 +28,7 @@ func TestReplacedStateSurvivesARestart(t *testing.T) {
 	require.Equal(t, void.Snapshot(), stored.Replaced, "it is written before the log's next record")
 
 	second := &Tracker{cfg: cfg, node: nodetest.Open(t), own: stored}
-	require.NoError(t, second.node.Pool().Apply(4, pool.Command{Kind: pool.KindOverride, By: 1, Node: 1}).Refused)
+	require.NoError(t, second.node.Pool().Apply(4, pool.Change{Kind: pool.KindOverride, By: 1, Node: 1}).Refused)
 	second.follow(nil)
 	require.Len(t, second.Open(), 1)
 	require.Equal(t, Key{Override: 4, Kind: Dropped, VM: 1, Name: "web"}, second.Open()[0].Key)

@@ -9,9 +9,9 @@ import (
 	"holdfast/engine/model"
 )
 
-// ErrCommand is wrapped by Decode when data is not a command. The text says
+// ErrChange is wrapped by Decode when data is not a command. The text says
 // where it departs from the format.
-var ErrCommand = errors.New("pool: invalid command")
+var ErrChange = errors.New("pool: invalid command")
 
 // Kind is what a command does.
 type Kind uint8
@@ -156,8 +156,8 @@ func (k Kind) String() string {
 	return fmt.Sprintf("kind(%d)", uint8(k))
 }
 
-// Command is one proposal. Fields that its kind does not use are zero.
-type Command struct {
+// Change is one proposal. Fields that its kind does not use are zero.
+type Change struct {
 	Kind        Kind
 	VM          model.VMID
 	Expect      model.Gen // the generation that it changes (ForVM), the order's number or 0 (Numbered), or what its kind says
@@ -187,7 +187,7 @@ type Command struct {
 // and a disk with a size of its own the fourth. One that grows needs the sixth, KeepCopy the seventh, KindOn
 // with a document or Relaxed the eighth, and KeepCopy with another kind than KindLevel or a Relaxed KindStart or KindPromote the ninth.
 // Exclusive needs the tenth, and KindLeave or KindAddRecovery with KeepCopy the twelfth, as does a Shared KindRehome.
-func (c Command) Format() uint8 {
+func (c Change) Format() uint8 {
 	least := model.Protocol1
 	switch {
 	case c.KeepCopy && c.Kind.retains(), c.rehomesShared():
@@ -218,7 +218,7 @@ func (c Command) Format() uint8 {
 //   - The third format has Order after that. For KindDocument, KindDocuments, KindCreate and KindGrow it also has Number and Data,
 //     preceded by its length. KindOn has them in the eighth format.
 //   - The fourth format has Disk at the end.
-func (c Command) Encode() []byte {
+func (c Change) Encode() []byte {
 	format := c.Format()
 	b := []byte{format}
 	for _, v := range [...]uint64{
@@ -258,9 +258,9 @@ func flag(b bool) uint64 {
 
 // Decode is the inverse of Encode. It accepts nothing that Encode does not
 // produce from a command of a known kind. Errors wrap ErrCommand.
-func Decode(data []byte) (Command, error) {
+func Decode(data []byte) (Change, error) {
 	d := newDecoder(data)
-	c := Command{
+	c := Change{
 		Kind: Kind(d.below("kind", uint64(numKinds))), VM: model.VMID(d.below("VM", 1<<16)),
 		Expect: model.Gen(d.number("expected generation")), By: d.node("proposer"),
 		Incarnation: d.number("incarnation"), Node: d.node("node"),
@@ -293,13 +293,13 @@ func Decode(data []byte) (Command, error) {
 		d.fail("%v in format %d", c.Kind, d.format)
 	}
 	if err := d.end(); err != nil {
-		return Command{}, fmt.Errorf("%w: %w", ErrCommand, err)
+		return Change{}, fmt.Errorf("%w: %w", ErrChange, err)
 	}
 	return c, nil
 }
 
 // flags reads the number that holds a command's flags, of which some belong to certain kinds and formats.
-func (d *decoder) flags(c *Command) {
+func (d *decoder) flags(c *Change) {
 	limit := uint64(4)
 	switch {
 	case c.Kind == KindLevel && d.format >= model.Protocol7, c.Kind == KindAttach && d.format >= model.Protocol9:
@@ -317,6 +317,6 @@ func (d *decoder) flags(c *Command) {
 	}
 }
 
-func (c Command) String() string {
+func (c Change) String() string {
 	return fmt.Sprintf("%v vm=%d expect=%d by=%d/%d node=%d", c.Kind, c.VM, c.Expect, c.By, c.Incarnation, c.Node)
 }
