@@ -22,7 +22,7 @@ func TestDroppedSharedVMDoesNotResetItsHost(t *testing.T) {
 	r.run(time.Second)
 	isolate(true)
 	r.create(model.LevelRestart, 1, true)
-	r.order(3, model.Order{Kind: model.OrderDeclareDead, Node: 1})
+	r.submit(3, model.Command{Kind: model.CommandDeclareDead, Node: 1})
 	r.run(3 * time.Second)
 	require.Contains(t, r.members[1].instances, model.VMID(1))
 	require.NotZero(t, r.members[1].watchdog)
@@ -57,7 +57,7 @@ func TestSnapshotOfAReplayedLogDropsNoVM(t *testing.T) {
 	r := newPool(t, 4, model.Nodes(1, 2), model.Nodes(3), nil)
 	r.run(time.Second)
 	r.start(4)
-	r.order(1, model.Order{Kind: model.OrderJoin, Node: 4}) // a snapshot follows every change of members
+	r.submit(1, model.Command{Kind: model.CommandJoin, Node: 4}) // a snapshot follows every change of members
 	r.run(3 * time.Second)
 	r.kill(4, true)
 	r.create(model.LevelNone, 1, false)

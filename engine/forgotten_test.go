@@ -16,8 +16,8 @@ func TestForgottenWhileAway(t *testing.T) {
 	for name, since := range map[string]int{"from the log": 0, "from a snapshot": 1200} {
 		t.Run(name, func(t *testing.T) {
 			r := newPool(t, 3, model.Nodes(1, 2, 3), 0, nil)
-			order := func(o model.Order) {
-				r.step(2, &model.Event{Kind: model.EventOperator, Order: o})
+			command := func(o model.Command) {
+				r.step(2, &model.Event{Kind: model.EventOperator, Command: o})
 				r.run(2 * time.Millisecond)
 			}
 			r.run(time.Second)
@@ -26,11 +26,11 @@ func TestForgottenWhileAway(t *testing.T) {
 			r.kill(1, false)
 			r.run(2 * time.Second)
 			require.Contains(t, r.members[1].instances, model.VMID(1))
-			order(model.Order{Kind: model.OrderStop, VM: 1})
+			command(model.Command{Kind: model.CommandStop, VM: 1})
 			r.run(time.Second)
-			order(model.Order{Kind: model.OrderForget, VM: 1})
+			command(model.Command{Kind: model.CommandForget, VM: 1})
 			for i := range since {
-				order(model.Order{Kind: model.OrderDocument, Number: 1, Data: strconv.Itoa(i), Revision: r.members[2].node.Pool().Document(model.DocumentKey{Number: 1}).Revision})
+				command(model.Command{Kind: model.CommandDocument, Number: 1, Data: strconv.Itoa(i), Revision: r.members[2].node.Pool().Document(model.DocumentKey{Number: 1}).Revision})
 			}
 			r.start(1)
 			r.run(2 * time.Second)

@@ -15,7 +15,7 @@ import (
 // The target carries it out once, however often the message arrives: see receipt.
 type forwardedCommand struct {
 	operation
-	order     model.Order
+	command   model.Command
 	blockedBy obstacle // why it was last unable to proceed
 	// unanswered says that an attempt ended without an answer. It may still take effect, so running out of time is no refusal.
 	unanswered bool
@@ -39,10 +39,10 @@ func (n *Node) stepForwarded(c *forwardedCommand) (lifecycle.State, obstacle) {
 	if c.target == model.NoNode {
 		return n.forwardWhenReady(c)
 	}
-	to, _ := n.destination(&c.order)
+	to, _ := n.destination(&c.command)
 	targetChanged := to != c.target || n.peers[c.target].incarnation != c.incarnation
 	// A forced start may lose data, so only an operator repeats it.
-	attemptEnded := targetChanged && c.order.Kind != model.OrderForceStart
+	attemptEnded := targetChanged && c.command.Kind != model.CommandForceStart
 	// A pause that is too short to be a failure must not end the wait either.
 	grace := max(answerGrace, n.cfg.Timing.SuspectAfter)
 	switch {
@@ -54,13 +54,13 @@ func (n *Node) stepForwarded(c *forwardedCommand) (lifecycle.State, obstacle) {
 	case n.now >= max(c.Deadline, c.progressAt).Add(grace):
 		return lifecycle.Finished, unreported
 	}
-	n.sendOrder(c)
+	n.sendCommand(c)
 	return lifecycle.InFlight, none
 }
 
 // forwardWhenReady sends a waiting command to its current destination, if that can take it.
 func (n *Node) forwardWhenReady(c *forwardedCommand) (lifecycle.State, obstacle) {
-	to, reason := n.destination(&c.order)
+	to, reason := n.destination(&c.command)
 	p := &n.peers[to&model.MaxNode]
 	switch {
 	case reason != none && n.informed():
@@ -68,13 +68,13 @@ func (n *Node) forwardWhenReady(c *forwardedCommand) (lifecycle.State, obstacle)
 	case reason != none: // this member may only be behind
 		c.blockedBy = reason
 	case to == n.cfg.ID:
-		return n.dispatch(&c.order, n.newOperation(c.caller, c.Deadline))
+		return n.dispatch(&c.command, n.newOperation(c.caller, c.Deadline))
 	case p.id == model.NoNode || p.suspected || p.incarnation == 0:
 		c.blockedBy = noAnswer
 	case !c.Expired(n.now):
 		n.lastForwarded++
 		c.target, c.incarnation, c.number = to, p.incarnation, n.lastForwarded
-		n.sendOrder(c)
+		n.sendCommand(c)
 		return lifecycle.InFlight, none
 	}
 	if c.unanswered || c.blockedBy == none {
@@ -85,15 +85,15 @@ func (n *Node) forwardWhenReady(c *forwardedCommand) (lifecycle.State, obstacle)
 
 // tookEffect reports whether the VM's configuration shows that the target carried the command out, although its answer never came.
 func (n *Node) tookEffect(c *forwardedCommand) bool {
-	cfg := n.pool.VM(c.order.VM)
-	switch c.order.Kind {
-	case model.OrderMigrate, model.OrderHandOver:
+	cfg := n.pool.VM(c.command.VM)
+	switch c.command.Kind {
+	case model.CommandMigrate, model.CommandHandOver:
 		return cfg.Primary != c.target
-	case model.OrderReplaceHome:
-		return cfg.Homes.Has(c.order.Homes.First())
-	case model.OrderFailOver:
+	case model.CommandReplaceHome:
+		return cfg.Homes.Has(c.command.Homes.First())
+	case model.CommandFailOver:
 		return cfg.Primary == c.target
-	case model.OrderFailBack:
+	case model.CommandFailBack:
 		return cfg.Gen != 0 && cfg.Former.Empty()
 	}
 	return false
@@ -102,10 +102,10 @@ func (n *Node) tookEffect(c *forwardedCommand) bool {
 // informed reports whether this member can take its view of the pool to be current.
 func (n *Node) informed() bool { return n.member() && n.decidable() && !n.log.Amnesia() }
 
-// sendOrder encodes a command as model.MsgOrder describes. Members share no clock, so the deadline travels as the remaining time.
-func (n *Node) sendOrder(c *forwardedCommand) {
-	o := &c.order
-	m := n.out.Send(model.MsgOrder, c.target, o.VM)
+// sendCommand encodes a command as model.MsgOrder describes. Members share no clock, so the deadline travels as the remaining time.
+func (n *Node) sendCommand(c *forwardedCommand) {
+	o := &c.command
+	m := n.out.Send(model.MsgCommand, c.target, o.VM)
 	m.ID, m.Seq, m.Count = c.number, model.Seq(c.incarnation), uint32(o.Kind)
 	m.Subject, m.Hears, m.Epoch, m.Gen = o.Node, o.Homes, model.Epoch(o.Level), o.Expect
 	m.Links, m.Session = uint8(o.Move), uint64(max(c.Deadline.Sub(n.now), 0)/time.Millisecond)

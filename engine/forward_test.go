@@ -12,7 +12,7 @@ import (
 
 // TestForwardedCommandEnds takes a migration that was sent to host 2 through each way out of the state InFlight.
 func TestForwardedCommandEnds(t *testing.T) {
-	const deadline = model.OrderPatience
+	const deadline = model.CommandPatience
 	type outcomes = map[uint64]model.Code
 	replies := func(outcome obstacle) func(*Node) {
 		return func(n *Node) {
@@ -48,7 +48,7 @@ func TestForwardedCommandEnds(t *testing.T) {
 			n := leading(t)
 			decide(n, pool.Change{Kind: pool.KindCreate, VM: 7, By: 2, Node: 2, Level: model.LevelHA, Homes: model.Nodes(2, 3)})
 			n.peers[2].incarnation = 1
-			n.order(&model.Order{Kind: model.OrderMigrate, VM: 7, ID: 1})
+			n.handleCommand(&model.Command{Kind: model.CommandMigrate, VM: 7, ID: 1})
 			require.EqualValues(t, 2, n.forwarded[0].target)
 
 			n.now = n.now.Add(c.after)
@@ -65,8 +65,8 @@ func TestForwardedMoveOutlastsAPauseOfItsHost(t *testing.T) {
 	n.cfg.Timing.SuspectAfter = 10 * time.Second
 	decide(n, pool.Change{Kind: pool.KindCreate, VM: 7, By: 2, Node: 2, Level: model.LevelHA, Homes: model.Nodes(2, 3)})
 	n.peers[2].incarnation = 1
-	n.order(&model.Order{Kind: model.OrderMigrate, VM: 7, ID: 1})
-	n.now = n.now.Add(model.OrderPatience)
+	n.handleCommand(&model.Command{Kind: model.CommandMigrate, VM: 7, ID: 1})
+	n.now = n.now.Add(model.CommandPatience)
 	n.receiveAnswer(&model.Message{From: 2, ID: 1, Seq: model.Seq(n.incarnation), Flags: model.FlagOn})
 
 	n.now = n.now.Add(9 * time.Second)

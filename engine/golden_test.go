@@ -90,13 +90,13 @@ func (s *scene) perform(command string, args golden.Args) {
 	case "level": // the owner orders another level: level 2 ha
 		level, ok := model.ParseLevel(args[1])
 		require.True(s.t, ok)
-		r.step(s.node(args[0]), &model.Event{Kind: model.EventOperator, Order: model.Order{Kind: model.OrderLevel, VM: 1, Level: level}})
+		r.step(s.node(args[0]), &model.Event{Kind: model.EventOperator, Command: model.Command{Kind: model.CommandLevel, VM: 1, Level: level}})
 	case "declare-dead": // an operator tells a member to go on without another one: declare-dead 1 at=2
-		r.step(s.node(args.Value("at")), &model.Event{Kind: model.EventOperator, Order: model.Order{Kind: model.OrderDeclareDead, Node: s.node(args[0])}})
+		r.step(s.node(args.Value("at")), &model.Event{Kind: model.EventOperator, Command: model.Command{Kind: model.CommandDeclareDead, Node: s.node(args[0])}})
 	case "hand-over":
-		r.step(s.node(args[0]), &model.Event{Kind: model.EventOperator, Order: model.Order{Kind: model.OrderHandOver, VM: 1}})
+		r.step(s.node(args[0]), &model.Event{Kind: model.EventOperator, Command: model.Command{Kind: model.CommandHandOver, VM: 1}})
 	case "order": // an operator orders something at a member: order stop at=2 id=1
-		r.step(s.node(args.Value("at")), &model.Event{Kind: model.EventOperator, Order: s.order(args)})
+		r.step(s.node(args.Value("at")), &model.Event{Kind: model.EventOperator, Command: s.parseCommand(args)})
 	case "power-off-guest":
 		id := s.node(args[0])
 		gen := r.members[id].instances[1]
@@ -118,14 +118,14 @@ func (s *scene) perform(command string, args golden.Args) {
 		}})
 		r.all = false
 	case "join", "leave", "replace-home":
-		o := model.Order{Kind: model.OrderJoin, Node: s.node(args[0])}
+		o := model.Command{Kind: model.CommandJoin, Node: s.node(args[0])}
 		switch command {
 		case "leave":
-			o.Kind = model.OrderLeave
+			o.Kind = model.CommandLeave
 		case "replace-home":
-			o.Kind, o.VM, o.Homes = model.OrderReplaceHome, 1, model.Nodes(s.node(args.Value("to")))
+			o.Kind, o.VM, o.Homes = model.CommandReplaceHome, 1, model.Nodes(s.node(args.Value("to")))
 		}
-		r.step(s.node(args.Value("at")), &model.Event{Kind: model.EventOperator, Order: o})
+		r.step(s.node(args.Value("at")), &model.Event{Kind: model.EventOperator, Command: o})
 	case "members":
 		s.r.trace = append(s.r.trace, "hosts="+r.members[s.node(args[0])].node.Pool().Members().Hosts.String())
 	case "state":
@@ -135,15 +135,15 @@ func (s *scene) perform(command string, args golden.Args) {
 	}
 }
 
-// order returns the order that a command names.
-func (s *scene) order(args golden.Args) model.Order {
-	kinds := map[string]model.OrderKind{
-		"stop": model.OrderStop, "start": model.OrderStart, "forget": model.OrderForget, "migrate": model.OrderMigrate, "level": model.OrderLevel,
-		"document": model.OrderDocument, "create": model.OrderCreate, "grow": model.OrderGrow,
+// parseCommand returns the order that a command names.
+func (s *scene) parseCommand(args golden.Args) model.Command {
+	kinds := map[string]model.CommandKind{
+		"stop": model.CommandStop, "start": model.CommandStart, "forget": model.CommandForget, "migrate": model.CommandMigrate, "level": model.CommandLevel,
+		"document": model.CommandDocument, "create": model.CommandCreate, "grow": model.CommandGrow,
 	}
-	o := model.Order{Kind: kinds[args[0]], ID: s.number(args.Value("id")), VM: 1, Data: args.Value("data")}
+	o := model.Command{Kind: kinds[args[0]], ID: s.number(args.Value("id")), VM: 1, Data: args.Value("data")}
 	require.NotZero(s.t, o.Kind, args[0])
-	if o.Kind == model.OrderCreate {
+	if o.Kind == model.CommandCreate {
 		o.Level, o.Node, o.Homes = model.LevelHA, 1, model.Nodes(1, 2)
 	}
 	if text := args.Value("extents"); text != "" {

@@ -10,21 +10,21 @@ import (
 	"holdfast/engine/model"
 )
 
-// order gives an operator's order to a member.
-func (r *runner) order(id model.NodeID, o model.Order) {
-	r.step(id, &model.Event{Kind: model.EventOperator, Order: o})
+// submit gives an operator's order to a member.
+func (r *runner) submit(id model.NodeID, o model.Command) {
+	r.step(id, &model.Event{Kind: model.EventOperator, Command: o})
 }
 
 func (r *runner) stateRoom(id, host model.NodeID, mib uint32) {
-	r.order(id, model.Order{Kind: model.OrderPolicy, Node: host, Policy: model.Policy{Kind: model.PolicyHost, Memory: mib}})
+	r.submit(id, model.Command{Kind: model.CommandPolicy, Node: host, Policy: model.Policy{Kind: model.PolicyHost, Memory: mib}})
 }
 
 func (r *runner) stateNeed(id model.NodeID, vm model.VMID, mib uint32) {
-	r.order(id, model.Order{Kind: model.OrderPolicy, VM: vm, Policy: model.Policy{Kind: model.PolicyVM, Memory: mib}})
+	r.submit(id, model.Command{Kind: model.CommandPolicy, VM: vm, Policy: model.Policy{Kind: model.PolicyVM, Memory: mib}})
 }
 
 func (r *runner) createAnywhere(id model.NodeID, vm model.VMID) {
-	r.order(id, model.Order{Kind: model.OrderCreate, VM: vm, Level: model.LevelHA})
+	r.submit(id, model.Command{Kind: model.CommandCreate, VM: vm, Level: model.LevelHA})
 }
 
 // said returns the lines of the trace that contain all the words, without their times.
@@ -51,7 +51,7 @@ func TestCreationsWaitForStatements(t *testing.T) {
 	r.stateNeed(2, 2, 512)
 	r.createAnywhere(2, 1)
 	r.createAnywhere(2, 2)
-	r.order(2, model.Order{Kind: model.OrderCreate, VM: 3, Level: model.LevelHA, Node: 3})
+	r.submit(2, model.Command{Kind: model.CommandCreate, VM: 3, Level: model.LevelHA, Node: 3})
 	r.run(5 * time.Second)
 	state := r.members[1].node.Pool()
 	require.Zero(t, state.VM(1).Gen)
@@ -84,9 +84,9 @@ func TestOneOfTwoCreationsGetsTheRoom(t *testing.T) {
 func TestUnreadableStatementIsRefused(t *testing.T) {
 	r := newRunner(t, 3, nil)
 	r.run(3 * time.Second)
-	r.order(1, model.Order{Kind: model.OrderPolicy, Node: 1, Policy: model.Policy{Kind: model.NumPolicies}})
-	r.order(1, model.Order{Kind: model.OrderPolicy, Node: 1, Policy: model.Policy{Kind: model.PolicyHost, Memory: model.MaxMemory + 1}})
-	r.order(1, model.Order{Kind: model.OrderPolicy, Node: 3, Policy: model.Policy{Kind: model.PolicyHost, Memory: 1}})
+	r.submit(1, model.Command{Kind: model.CommandPolicy, Node: 1, Policy: model.Policy{Kind: model.NumPolicies}})
+	r.submit(1, model.Command{Kind: model.CommandPolicy, Node: 1, Policy: model.Policy{Kind: model.PolicyHost, Memory: model.MaxMemory + 1}})
+	r.submit(1, model.Command{Kind: model.CommandPolicy, Node: 3, Policy: model.Policy{Kind: model.PolicyHost, Memory: 1}})
 	r.run(3 * time.Second)
 	require.Len(t, r.said("refused", "kind of policy is 5"), 1)
 	require.Len(t, r.said("refused", "memory is 1073741825"), 1)

@@ -18,8 +18,8 @@ func beats(t *testing.T, hosts, far int) (n int) {
 	r := newPool(t, hosts, 1<<(hosts+1)-2, 0, func(c *engine.Config) { c.Timing.Far = far })
 	r.run(time.Second)
 	for id := 1; id+1 <= hosts; id += 2 {
-		r.step(model.NodeID(id), &model.Event{Kind: model.EventOperator, Order: model.Order{
-			Kind: model.OrderCreate, VM: model.VMID(id), Level: model.LevelHA,
+		r.step(model.NodeID(id), &model.Event{Kind: model.EventOperator, Command: model.Command{
+			Kind: model.CommandCreate, VM: model.VMID(id), Level: model.LevelHA,
 			Node: model.NodeID(id), Homes: model.Nodes(model.NodeID(id), model.NodeID(id+1)),
 		}})
 	}
@@ -54,8 +54,8 @@ func TestPartnerIsSuspectedAtOnce(t *testing.T) {
 		r := newPool(t, 16, 1<<17-2, 0, nil)
 		r.run(time.Second)
 		partner := id - 1 + id%2*2
-		r.step(id, &model.Event{Kind: model.EventOperator, Order: model.Order{
-			Kind: model.OrderCreate, VM: 1, Level: model.LevelFT, Node: id, Homes: model.Nodes(id, partner),
+		r.step(id, &model.Event{Kind: model.EventOperator, Command: model.Command{
+			Kind: model.CommandCreate, VM: 1, Level: model.LevelFT, Node: id, Homes: model.Nodes(id, partner),
 		}})
 		r.run(2 * time.Second)
 		require.False(t, r.members[id].node.Pool().VM(1).Exposed())
@@ -75,8 +75,8 @@ func TestNewPartnerIsSuspectedAtOnce(t *testing.T) {
 	const id, partner = 3, 4
 	sight := func() engine.Sight { return r.members[id].node.Others()[partner-2] }
 	require.True(t, sight().Far)
-	r.step(id, &model.Event{Kind: model.EventOperator, Order: model.Order{
-		Kind: model.OrderCreate, VM: 1, Level: model.LevelHA, Node: id, Homes: model.Nodes(id, partner),
+	r.step(id, &model.Event{Kind: model.EventOperator, Command: model.Command{
+		Kind: model.CommandCreate, VM: 1, Level: model.LevelHA, Node: id, Homes: model.Nodes(id, partner),
 	}})
 	for r.members[partner].node.Pool().VM(1).Gen == 0 {
 		r.run(linkDelay)
@@ -95,8 +95,8 @@ func TestHeartbeatOfAFarHostCountsAsContact(t *testing.T) {
 	r.kill(3, true)
 	r.start(3)
 	r.run(time.Second)
-	r.step(3, &model.Event{Kind: model.EventOperator, Order: model.Order{
-		Kind: model.OrderCreate, VM: 1, Level: model.LevelHA, Node: 3, Homes: model.Nodes(3, 4),
+	r.step(3, &model.Event{Kind: model.EventOperator, Command: model.Command{
+		Kind: model.CommandCreate, VM: 1, Level: model.LevelHA, Node: 3, Homes: model.Nodes(3, 4),
 	}})
 	r.run(time.Second)
 	r.step(3, &model.Event{Kind: model.EventRequest, VM: 1, IO: model.IO{ID: 1, Op: model.OpWrite, Count: 1}})

@@ -69,8 +69,8 @@ func answers(n *Node) map[uint64]model.Code {
 	got := map[uint64]model.Code{}
 	for i := range n.out.List {
 		e := &n.out.List[i]
-		if k := e.Notice.Kind; e.Kind == model.EffectNotify && e.Notice.Order != 0 && (k == model.NoticeDone || k == model.NoticeRefused) {
-			got[e.Notice.Order] = e.Notice.Code
+		if k := e.Notice.Kind; e.Kind == model.EffectNotify && e.Notice.Command != 0 && (k == model.NoticeDone || k == model.NoticeRefused) {
+			got[e.Notice.Command] = e.Notice.Code
 		}
 	}
 	return got

@@ -108,7 +108,7 @@ func (n *Node) proposeWhenReady(c *logCommand) (lifecycle.State, obstacle) {
 func (n *Node) proposeAgain(c *logCommand) (lifecycle.State, obstacle) {
 	change := c.proposal
 	if c.Expired(n.now) {
-		if change.OrderNumber() == 0 { // older formats have no sequence number, and cannot be withdrawn
+		if change.CommandNumber() == 0 { // older formats have no sequence number, and cannot be withdrawn
 			return lifecycle.Finished, vm.OutcomeUnknown
 		}
 		change = change.Void()
@@ -193,7 +193,7 @@ func (n *Node) buildProposal(c *logCommand) (pool.Change, obstacle) {
 	if change.Kind.Numbered() {
 		change.Expect = model.Gen(n.lastProposed)
 	} else {
-		change.Order = n.lastProposed
+		change.Command = n.lastProposed
 	}
 	return change, none
 }

@@ -32,8 +32,8 @@ var (
 // TestLaterOrderStands: orders are decided in turn, whatever copies of them come late.
 func TestLaterOrderStands(t *testing.T) {
 	n := leading(t)
-	n.order(&model.Order{Kind: model.OrderMaintain, Node: 2, ID: 1})
-	n.order(&model.Order{Kind: model.OrderResume, Node: 2, ID: 2})
+	n.handleCommand(&model.Command{Kind: model.CommandMaintain, Node: 2, ID: 1})
+	n.handleCommand(&model.Command{Kind: model.CommandResume, Node: 2, ID: 2})
 	require.Len(t, n.logCommands, 2)
 	first := n.logCommands[0].proposal
 	require.True(t, n.logCommands[0].inFlight() && !n.logCommands[1].inFlight(), "one at a time")
@@ -47,9 +47,9 @@ func TestLaterOrderStands(t *testing.T) {
 func TestLeaveThenJoin(t *testing.T) {
 	n := leading(t)
 	decide(n, pool.Change{Kind: pool.KindCreate, VM: 7, By: 1, Node: 1, Level: model.LevelHA, Homes: model.Nodes(1, 3)}) // so that it takes time
-	n.order(&model.Order{Kind: model.OrderLeave, Node: 3})
-	n.order(&model.Order{Kind: model.OrderMaintain, Node: 2})
-	n.order(&model.Order{Kind: model.OrderJoin, Node: 3})
+	n.handleCommand(&model.Command{Kind: model.CommandLeave, Node: 3})
+	n.handleCommand(&model.Command{Kind: model.CommandMaintain, Node: 2})
+	n.handleCommand(&model.Command{Kind: model.CommandJoin, Node: 3})
 	settle(t, n)
 	require.Empty(t, said(n))
 	require.Equal(t, model.Nodes(1, 2, 3), n.pool.Members().Staying())
@@ -69,7 +69,7 @@ func TestOrderInSnapshot(t *testing.T) {
 			n := leading(t)
 			before := n.pool.Snapshot()
 			goOn(n)
-			n.order(&model.Order{Kind: model.OrderMaintain, Node: 2, ID: 1})
+			n.handleCommand(&model.Command{Kind: model.CommandMaintain, Node: 2, ID: 1})
 			learn(t, n, before, append([]pool.Change{n.logCommands[0].proposal}, c.since...)...)
 			require.Empty(t, n.logCommands)
 			require.Equal(t, map[uint64]model.Code{1: c.code}, answers(n))
@@ -83,7 +83,7 @@ func TestOrderInSnapshot(t *testing.T) {
 // TestOrderOfEarlierLife: it is void once one of this life is decided, whatever its number is.
 func TestOrderOfEarlierLife(t *testing.T) {
 	n := leading(t)
-	n.order(&model.Order{Kind: model.OrderMaintain, Node: 2})
+	n.handleCommand(&model.Command{Kind: model.CommandMaintain, Node: 2})
 	settle(t, n)
 	decide(n, pool.Change{Kind: pool.KindMaintain, By: 1, Incarnation: 4, Node: 2, Override: true, Expect: 6})
 	require.Equal(t, model.Nodes(2), n.pool.Members().Maintenance)
@@ -99,11 +99,11 @@ func TestClearAndFault(t *testing.T) {
 				decide(n, pool.Change{Kind: pool.KindFault, By: 2, Component: port.Component, Node: port.Node})
 			}
 			if before {
-				n.order(&model.Order{Kind: model.OrderClear})
+				n.handleCommand(&model.Command{Kind: model.CommandClear})
 			}
 			n.fault(ownVM)
 			if !before {
-				n.order(&model.Order{Kind: model.OrderClear})
+				n.handleCommand(&model.Command{Kind: model.CommandClear})
 			}
 			settle(t, n)
 			require.Equal(t, before, n.pool.Retired(ownVM))
@@ -118,7 +118,7 @@ func TestFaultAfterClear(t *testing.T) {
 	never(n, ownVM)
 	n.fault(ownVM)
 	first := n.logCommands[0].proposal
-	n.order(&model.Order{Kind: model.OrderClear})
+	n.handleCommand(&model.Command{Kind: model.CommandClear})
 	n.fault(ownVM)
 	n.fault(ownVM)
 	require.Len(t, n.logCommands, 3)
@@ -149,9 +149,9 @@ func TestOrdersOfOneThatLeft(t *testing.T) {
 		n := leading(t)
 		before := n.pool.Snapshot()
 		goOn(n)
-		n.order(&model.Order{Kind: model.OrderLeave, Node: 1, ID: 1})
-		n.order(&model.Order{Kind: model.OrderMaintain, Node: 2, ID: 2})
-		n.order(&model.Order{Kind: model.OrderCreate, VM: 7, Node: 2, Level: model.LevelHA, Homes: model.Nodes(2, 3), ID: 3})
+		n.handleCommand(&model.Command{Kind: model.CommandLeave, Node: 1, ID: 1})
+		n.handleCommand(&model.Command{Kind: model.CommandMaintain, Node: 2, ID: 2})
+		n.handleCommand(&model.Command{Kind: model.CommandCreate, VM: 7, Node: 2, Level: model.LevelHA, Homes: model.Nodes(2, 3), ID: 3})
 		if snapshot {
 			learn(t, n, before, n.logCommands[0].proposal)
 		} else {
@@ -163,7 +163,7 @@ func TestOrdersOfOneThatLeft(t *testing.T) {
 		require.Equal(t, model.CodeNoMember, answers(n)[2])
 		require.Equal(t, model.CodeNoMember, answers(n)[3])
 
-		n.order(&model.Order{Kind: model.OrderJoin, Node: 3, ID: 4})
+		n.handleCommand(&model.Command{Kind: model.CommandJoin, Node: 3, ID: 4})
 		settle(t, n)
 		require.Equal(t, model.CodeNoMember, answers(n)[4])
 		require.Zero(t, n.pool.VM(7).Gen)
@@ -185,14 +185,14 @@ func TestFaultAfterSnapshot(t *testing.T) {
 
 // TestOrderGivenTwice: people who say twice who is to join, or what to maintain, are told that it is done.
 func TestOrderGivenTwice(t *testing.T) {
-	for _, order := range []model.Order{
-		{Kind: model.OrderJoin, Node: 4}, {Kind: model.OrderJoin, Node: 4, Witness: true}, {Kind: model.OrderMaintain, Node: 3}, {Kind: model.OrderClear},
-		{Kind: model.OrderDocument, Data: "text"}, {Kind: model.OrderPolicy, Node: 2, Policy: model.Policy{Kind: model.PolicyHost, Site: 2}},
+	for _, command := range []model.Command{
+		{Kind: model.CommandJoin, Node: 4}, {Kind: model.CommandJoin, Node: 4, Witness: true}, {Kind: model.CommandMaintain, Node: 3}, {Kind: model.CommandClear},
+		{Kind: model.CommandDocument, Data: "text"}, {Kind: model.CommandPolicy, Node: 2, Policy: model.Policy{Kind: model.PolicyHost, Site: 2}},
 	} {
 		n := leading(t)
 		for id := range uint64(2) {
-			order.ID = id + 1
-			n.order(&order)
+			command.ID = id + 1
+			n.handleCommand(&command)
 		}
 		settle(t, n)
 		require.Equal(t, map[uint64]model.Code{1: 0, 2: 0}, answers(n))
@@ -202,8 +202,8 @@ func TestOrderGivenTwice(t *testing.T) {
 // TestCreationWaitsForOrders: homes are chosen when what was ordered before is decided.
 func TestCreationWaitsForOrders(t *testing.T) {
 	n := leading(t)
-	n.order(&model.Order{Kind: model.OrderMaintain, Node: 2})
-	n.order(&model.Order{Kind: model.OrderCreate, VM: 7, Node: 1, Level: model.LevelHA, Homes: model.Nodes(1, 2), ID: 1})
+	n.handleCommand(&model.Command{Kind: model.CommandMaintain, Node: 2})
+	n.handleCommand(&model.Command{Kind: model.CommandCreate, VM: 7, Node: 1, Level: model.LevelHA, Homes: model.Nodes(1, 2), ID: 1})
 	settle(t, n)
 	require.Zero(t, n.pool.VM(7).Gen, "the other home is in maintenance")
 	require.Equal(t, model.CodeUnavailable, answers(n)[1])

@@ -29,8 +29,8 @@ func (n *Node) resolveFromEntry(entry *pool.Change, refused error) {
 
 // decidedBy reports whether an entry is the command's proposal or its withdrawal.
 func (c *logCommand) decidedBy(entry *pool.Change) bool {
-	if number := c.proposal.OrderNumber(); number != 0 {
-		return entry.OrderNumber() == number
+	if number := c.proposal.CommandNumber(); number != 0 {
+		return entry.CommandNumber() == number
 	}
 	return *entry == c.proposal
 }
@@ -56,7 +56,7 @@ func (n *Node) resolveFromSnapshot() {
 	}
 	cfg := n.pool.VM(c.proposal.VM)
 	decided := c.proposal.Kind.ForVM() && cfg.Gen > c.proposal.Expect
-	if c.proposal.OrderNumber() != 0 {
+	if c.proposal.CommandNumber() != 0 {
 		decided = n.pool.Decided(&c.proposal)
 	}
 	madeGeneration := cfg.Cause == c.proposal.Kind && cfg.By == n.cfg.ID && cfg.Incarnation == n.incarnation
@@ -116,7 +116,7 @@ var operatorKinds = []pool.Kind{pool.KindCreate, pool.KindLevel, pool.KindGrow, 
 // reportRefusal reports a refused entry that no caller waits for (R10): an override, or a VM's own proposal. It ignores duplicates of
 // what has been answered or accepted before.
 func (n *Node) reportRefusal(entry *pool.Change, refused error) {
-	if refused == nil || entry.OrderNumber() != 0 || slices.Contains(operatorKinds, entry.Kind) {
+	if refused == nil || entry.CommandNumber() != 0 || slices.Contains(operatorKinds, entry.Kind) {
 		return
 	}
 	t := n.vm(entry.VM)
@@ -143,7 +143,7 @@ func (n *Node) wakeLogCommands() {
 func (n *Node) abandonLogCommands() {
 	for _, c := range slices.Clone(n.logCommands) {
 		outcome := noMember
-		if c.inFlight() && c.proposal.OrderNumber() == 0 {
+		if c.inFlight() && c.proposal.CommandNumber() == 0 {
 			outcome = vm.OutcomeUnknown
 		}
 		n.logCommands.finish(n, c, outcome)

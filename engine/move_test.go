@@ -19,7 +19,7 @@ func movablePool(t *testing.T, hosts model.NodeSet) *runner {
 }
 
 func migrate(r *runner, at model.NodeID, how model.Move) {
-	r.step(at, &model.Event{Kind: model.EventOperator, Order: model.Order{Kind: model.OrderMigrate, ID: 1, VM: 1, Move: how}})
+	r.step(at, &model.Event{Kind: model.EventOperator, Command: model.Command{Kind: model.CommandMigrate, ID: 1, VM: 1, Move: how}})
 }
 
 // TestMoveWaitsForShutdownTime: a guest that ignores the request runs until its time is over, and the order is answered only then.
@@ -40,7 +40,7 @@ func TestMoveWaitsForShutdownTime(t *testing.T) {
 // TestFailedLiveMovesAreRepeated: an evacuation never falls back to a shutdown, and waits longer after each failure.
 func TestFailedLiveMovesAreRepeated(t *testing.T) {
 	r := movablePool(t, model.Nodes(2))
-	r.step(3, &model.Event{Kind: model.EventOperator, Order: model.Order{Kind: model.OrderMaintain, Node: 1}})
+	r.step(3, &model.Event{Kind: model.EventOperator, Command: model.Command{Kind: model.CommandMaintain, Node: 1}})
 	r.all = true
 	var began []model.Time
 	for range 4 {
@@ -77,7 +77,7 @@ func TestLiveOrderNeverBecomesShutdown(t *testing.T) {
 
 // addMovable adds a VM like that of movablePool.
 func addMovable(r *runner, vm model.VMID, hosts model.NodeSet) {
-	r.order(1, model.Order{Kind: model.OrderCreate, VM: vm, Level: model.LevelHA, Node: 1, Homes: model.Nodes(1, 2)})
+	r.submit(1, model.Command{Kind: model.CommandCreate, VM: vm, Level: model.LevelHA, Node: 1, Homes: model.Nodes(1, 2)})
 	r.run(3 * time.Second)
 	r.step(1, &model.Event{Kind: model.EventMovable, VM: vm, Hosts: hosts})
 }
@@ -87,7 +87,7 @@ func TestEvacuationCopiesTwoGuestsAtATime(t *testing.T) {
 	for vm := model.VMID(2); vm <= 5; vm++ {
 		addMovable(r, vm, model.Nodes(2))
 	}
-	r.order(3, model.Order{Kind: model.OrderMaintain, Node: 1})
+	r.submit(3, model.Command{Kind: model.CommandMaintain, Node: 1})
 	r.until(model.EffectPrecopy)
 	require.Equal(t, 2, traced(r, "notify migrating"))
 	r.run(10 * time.Second)
@@ -98,9 +98,9 @@ func TestEvacuationCopiesTwoGuestsAtATime(t *testing.T) {
 func TestRuleMovesOnlyLive(t *testing.T) {
 	r := movablePool(t, 0)
 	addMovable(r, 2, model.Nodes(2))
-	r.order(1, model.Order{Kind: model.OrderPolicy, Policy: model.Policy{Kind: model.PolicyGroup, Group: 1, Apart: model.ApartPrimaries}})
+	r.submit(1, model.Command{Kind: model.CommandPolicy, Policy: model.Policy{Kind: model.PolicyGroup, Group: 1, Apart: model.ApartPrimaries}})
 	for vm := model.VMID(1); vm <= 2; vm++ {
-		r.order(1, model.Order{Kind: model.OrderPolicy, VM: vm, Policy: model.Policy{Kind: model.PolicyMember, Group: 1, Member: true}})
+		r.submit(1, model.Command{Kind: model.CommandPolicy, VM: vm, Policy: model.Policy{Kind: model.PolicyMember, Group: 1, Member: true}})
 	}
 	for end := r.now.Add(time.Minute); r.members[1].node.Moving(2) == 0; r.run(precopyDelay / 2) {
 		require.Less(t, r.now, end)

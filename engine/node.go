@@ -248,7 +248,7 @@ func (n *Node) handle(ev *model.Event) {
 	case model.EventKept:
 		n.keepCopy(ev)
 	case model.EventOperator:
-		n.order(&ev.Order)
+		n.handleCommand(&ev.Command)
 	case model.EventStart:
 		n.syncVMs() // what a snapshot says could have no effects before
 	case model.EventPersisted:

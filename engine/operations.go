@@ -73,7 +73,7 @@ func (n *Node) answer(to caller, outcome obstacle) {
 
 func (n *Node) notifyCaller(to caller, kind model.NoticeKind, reason obstacle) {
 	notice := n.out.Notify(kind, to.vm, to.node)
-	notice.Order, notice.Code, notice.Detail = to.id, reason.Code, reason.Why
+	notice.Command, notice.Code, notice.Detail = to.id, reason.Code, reason.Why
 }
 
 // queue holds the commands of one stage, in the order of their arrival. T points to a struct that embeds operation.

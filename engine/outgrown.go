@@ -41,7 +41,7 @@ func (n *Node) silent(ev *model.Event) {
 	case model.EventInstance:
 		n.out.Add(model.EffectHold, ev.VM)
 	case model.EventOperator:
-		from := caller{id: ev.Order.ID, vm: ev.Order.VM, node: n.cfg.ID}
+		from := caller{id: ev.Command.ID, vm: ev.Command.VM, node: n.cfg.ID}
 		n.answer(from, obstacle{Code: model.CodeOldMember, Why: "upgrade this member first: " + n.outgrown.Error()})
 	}
 }

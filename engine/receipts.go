@@ -23,8 +23,8 @@ const maxReceipts = 64
 // compare the whole value, so its text is part of the protocol.
 var wrongHost = obstacle{Code: model.CodeNotHere, Why: "the VM is moving to another host; try again"}
 
-// receiveOrder handles a MsgOrder.
-func (n *Node) receiveOrder(m *model.Message) {
+// receiveCommand handles a MsgOrder.
+func (n *Node) receiveCommand(m *model.Message) {
 	r := find(n.receipts, func(r *receipt) bool { return r.sender == m.From && r.incarnation == m.Incarnation && r.number == m.ID })
 	sender, t := &n.peers[m.From], n.vm(m.VM)
 	stale := m.ID <= sender.settled || m.Session == 0 // its receipt was dropped, or it has no time left
@@ -46,8 +46,8 @@ func (n *Node) acceptForwarded(m *model.Message) {
 	from := caller{remote: &receipt{sender: m.From, incarnation: m.Incarnation, number: m.ID}}
 	n.receipts = append(n.receipts, from.remote)
 	n.trimReceipts()
-	o := model.Order{
-		Kind: model.OrderKind(m.Count), VM: m.VM, Node: m.Subject, Homes: m.Hears, Level: model.Level(m.Epoch), Expect: m.Gen,
+	o := model.Command{
+		Kind: model.CommandKind(m.Count), VM: m.VM, Node: m.Subject, Homes: m.Hears, Level: model.Level(m.Epoch), Expect: m.Gen,
 		Move: model.Move(m.Links),
 	}
 	if to, _ := n.destination(&o); to != n.cfg.ID {

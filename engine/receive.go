@@ -19,8 +19,8 @@ func (n *Node) receive(ev *model.Event) {
 		n.heard(p, ev.Link, m)
 	case model.MsgControl:
 		n.receiveControl(m)
-	case model.MsgOrder:
-		n.receiveOrder(m)
+	case model.MsgCommand:
+		n.receiveCommand(m)
 	case model.MsgAnswer:
 		n.receiveAnswer(m)
 	default:

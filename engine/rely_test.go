@@ -12,15 +12,15 @@ import (
 // TestOnlyThoseWaitWhomADecisionIsAbout: a VM relies on the record of what was decided about it, and on no other.
 func TestOnlyThoseWaitWhomADecisionIsAbout(t *testing.T) {
 	r := protectedPool(t, nil)
-	r.step(1, &model.Event{Kind: model.EventOperator, Order: model.Order{
-		Kind: model.OrderCreate, VM: 2, Level: model.LevelHA, Node: 1, Homes: model.Nodes(1, 2),
+	r.step(1, &model.Event{Kind: model.EventOperator, Command: model.Command{
+		Kind: model.CommandCreate, VM: 2, Level: model.LevelHA, Node: 1, Homes: model.Nodes(1, 2),
 	}})
 	r.run(3 * time.Second)
-	moved := func(o model.Order) (vms []model.VMID) {
+	moved := func(o model.Command) (vms []model.VMID) {
 		node := r.members[1].node
 		before := []uint64{node.Relies(1), node.Relies(2)}
 		applied := node.Pool().Applied()
-		r.order(1, o)
+		r.submit(1, o)
 		r.run(time.Second)
 		require.Greater(t, node.Pool().Applied(), applied, "%v was not decided", o.Kind)
 		for i, number := range before {
@@ -31,13 +31,13 @@ func TestOnlyThoseWaitWhomADecisionIsAbout(t *testing.T) {
 		return vms
 	}
 	never := model.Repair{Mode: model.RepairNever}
-	require.Empty(t, moved(model.Order{Kind: model.OrderRepair, Node: 2, Component: model.ComponentHost, Repair: never}))
-	require.Empty(t, moved(model.Order{Kind: model.OrderPolicy, Node: 2, Policy: model.Policy{Kind: model.PolicyHost, Memory: 4096}}))
-	require.Equal(t, []model.VMID{2}, moved(model.Order{Kind: model.OrderRepair, VM: 2, Component: model.ComponentVM, Repair: never}))
-	require.Equal(t, []model.VMID{1}, moved(model.Order{Kind: model.OrderPolicy, VM: 1, Policy: model.Policy{Kind: model.PolicyVM, Memory: 512}}))
+	require.Empty(t, moved(model.Command{Kind: model.CommandRepair, Node: 2, Component: model.ComponentHost, Repair: never}))
+	require.Empty(t, moved(model.Command{Kind: model.CommandPolicy, Node: 2, Policy: model.Policy{Kind: model.PolicyHost, Memory: 4096}}))
+	require.Equal(t, []model.VMID{2}, moved(model.Command{Kind: model.CommandRepair, VM: 2, Component: model.ComponentVM, Repair: never}))
+	require.Equal(t, []model.VMID{1}, moved(model.Command{Kind: model.CommandPolicy, VM: 1, Policy: model.Policy{Kind: model.PolicyVM, Memory: 512}}))
 
 	r.kill(2, true)
 	r.kill(3, true)
 	r.run(2 * time.Second)
-	require.Equal(t, []model.VMID{1, 2}, moved(model.Order{Kind: model.OrderDeclareDead, Node: 2}))
+	require.Equal(t, []model.VMID{1, 2}, moved(model.Command{Kind: model.CommandDeclareDead, Node: 2}))
 }

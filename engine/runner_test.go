@@ -145,8 +145,8 @@ func (r *runner) start(id model.NodeID) {
 
 // create puts VM 1 under protection, with node as its first primary.
 func (r *runner) create(level model.Level, node model.NodeID, shared bool) {
-	r.step(node, &model.Event{Kind: model.EventOperator, Order: model.Order{
-		Kind: model.OrderCreate, VM: 1, Level: level, Node: node, Homes: model.Nodes(1, 2), Shared: shared,
+	r.step(node, &model.Event{Kind: model.EventOperator, Command: model.Command{
+		Kind: model.CommandCreate, VM: 1, Level: level, Node: node, Homes: model.Nodes(1, 2), Shared: shared,
 	}})
 }
 

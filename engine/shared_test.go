@@ -26,10 +26,10 @@ func TestForgettingTheLastSharedVMStopsTheWatchdog(t *testing.T) {
 	r := newPool(t, 3, model.Nodes(1, 2, 3), 0, nil)
 	r.run(time.Second)
 	r.create(model.LevelRestart, 1, true)
-	for _, kind := range []model.OrderKind{model.OrderStop, model.OrderForget} {
+	for _, kind := range []model.CommandKind{model.CommandStop, model.CommandForget} {
 		r.run(5 * time.Second)
 		require.NotZero(t, r.members[1].watchdog.timers.Guard)
-		r.step(1, &model.Event{Kind: model.EventOperator, Order: model.Order{Kind: kind, VM: 1}})
+		r.step(1, &model.Event{Kind: model.EventOperator, Command: model.Command{Kind: kind, VM: 1}})
 		r.step(1, &model.Event{Kind: model.EventDied, VM: 1, Gen: r.members[1].node.Pool().VM(1).Gen + 1, Flags: model.FlagOff})
 	}
 	r.run(20 * time.Second)

@@ -18,7 +18,7 @@ func traced(r *runner, text string) int {
 
 // stopSlowly switches VM 1 off. Its guest takes the request, and runs on.
 func stopSlowly(r *runner) {
-	r.step(1, &model.Event{Kind: model.EventOperator, Order: model.Order{Kind: model.OrderStop, VM: 1}})
+	r.step(1, &model.Event{Kind: model.EventOperator, Command: model.Command{Kind: model.CommandStop, VM: 1}})
 	r.run(shutdownDelay / 2)
 	r.queue = slices.DeleteFunc(r.queue, func(q due) bool { return q.ev.Kind == model.EventDied })
 }
@@ -40,7 +40,7 @@ func TestNoMemoryCopyWhileStopping(t *testing.T) {
 	require.Zero(t, traced(r, "precopy"))
 	require.Zero(t, traced(r, "capture"))
 
-	r.step(1, &model.Event{Kind: model.EventOperator, Order: model.Order{Kind: model.OrderStart, VM: 1}})
+	r.step(1, &model.Event{Kind: model.EventOperator, Command: model.Command{Kind: model.CommandStart, VM: 1}})
 	r.run(3 * time.Second)
 	require.Equal(t, 1, traced(r, "precopy"), "the guest that is started next gets one")
 	require.False(t, r.members[1].node.Pool().VM(1).Exposed())

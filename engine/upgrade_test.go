@@ -22,7 +22,7 @@ func haPool(t *testing.T) *runner {
 
 // raiseToFT gives VM 1 the level ft, and checks that it gets there.
 func raiseToFT(t *testing.T, r *runner) {
-	r.step(1, &model.Event{Kind: model.EventOperator, Order: model.Order{Kind: model.OrderLevel, VM: 1, Level: model.LevelFT}})
+	r.step(1, &model.Event{Kind: model.EventOperator, Command: model.Command{Kind: model.CommandLevel, VM: 1, Level: model.LevelFT}})
 	r.run(3 * time.Second)
 	cfg := r.members[1].node.Pool().VM(1)
 	require.Equal(t, model.LevelFT, cfg.Protection())

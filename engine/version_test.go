@@ -101,7 +101,7 @@ func TestOverrideWhereADecisionCannotBeRead(t *testing.T) {
 	before := r.members[follower].node.Pool().VM(1)
 
 	r.trace = nil
-	r.order(follower, model.Order{Kind: model.OrderDeclareDead, Node: leader})
+	r.submit(follower, model.Command{Kind: model.CommandDeclareDead, Node: leader})
 	r.run(2 * time.Second)
 	trace := strings.Join(r.trace, "\n")
 	require.Contains(t, trace, "notify refused")
@@ -113,7 +113,7 @@ func TestOverrideWhereADecisionCannotBeRead(t *testing.T) {
 func TestOverrideOfOneThatIsHeard(t *testing.T) {
 	r := protectedPool(t, nil)
 	overrides := func() int {
-		r.order(1, model.Order{Kind: model.OrderDeclareDead, Node: 2})
+		r.submit(1, model.Command{Kind: model.CommandDeclareDead, Node: 2})
 		r.run(time.Second)
 		return len(r.members[1].node.Pool().Overrides())
 	}
@@ -204,8 +204,8 @@ func TestStateOfTheFirstVersion(t *testing.T) {
 
 func TestStateOfTheSecondVersion(t *testing.T) {
 	r := startedFrom(t, "records-protocol2")
-	r.order(1, model.Order{Kind: model.OrderMaintain, Node: 2, ID: 7})
-	r.order(3, model.Order{Kind: model.OrderDocument, Data: "text", ID: 8})
+	r.submit(1, model.Command{Kind: model.CommandMaintain, Node: 2, ID: 7})
+	r.submit(3, model.Command{Kind: model.CommandDocument, Data: "text", ID: 8})
 	r.run(5 * time.Second)
 	for id := 1; id <= 3; id++ {
 		state := r.members[id].node.Pool()

@@ -113,26 +113,26 @@ func (n *Node) Moving(vm model.VMID) model.Move {
 
 // Judge returns why an order would be refused as things are now; CodeNone: this member sees nothing in its way. What only another host can know
 // is left out of account.
-func (n *Node) Judge(o *model.Order) (model.Code, string) {
+func (n *Node) Judge(o *model.Command) (model.Code, string) {
 	in := n.judge(o)
 	return in.Code, in.Why
 }
 
 // Moot reports whether what an order asks for is so already. Such an order counts as done, whatever Judge has against it.
-func (n *Node) Moot(o *model.Order) bool {
+func (n *Node) Moot(o *model.Command) bool {
 	change := n.changeFor(o)
 	return n.Decides() && n.inEffect(&change)
 }
 
-func (n *Node) judge(o *model.Order) obstacle {
+func (n *Node) judge(o *model.Command) obstacle {
 	switch { // these two are for when nobody can decide
-	case o.Kind == model.OrderDeclareDead && n.hearsOf(o.Node):
+	case o.Kind == model.CommandDeclareDead && n.hearsOf(o.Node):
 		return stillHeard
-	case o.Kind == model.OrderDeclareDead:
+	case o.Kind == model.CommandDeclareDead:
 		return n.oldCopy()
-	case o.Kind == model.OrderForceStart && o.ConsentOnly && (n.log.Probation() || n.lacksEntries()):
+	case o.Kind == model.CommandForceStart && o.ConsentOnly && (n.log.Probation() || n.lacksEntries()):
 		return obstacle{}
-	case o.Kind == model.OrderForceStart && o.Node == n.cfg.ID && (n.log.Probation() || !n.Decides() && n.lacksEntries()):
+	case o.Kind == model.CommandForceStart && o.Node == n.cfg.ID && (n.log.Probation() || !n.Decides() && n.lacksEntries()):
 		return n.refuseStart(o.VM)
 	}
 	if !n.Decides() {
@@ -149,9 +149,9 @@ func (n *Node) judge(o *model.Order) obstacle {
 		return in
 	case to != n.cfg.ID && n.peers[to].suspected:
 		return noAnswer
-	case o.Kind == model.OrderDiscardCopy && to == n.cfg.ID:
+	case o.Kind == model.CommandDiscardCopy && to == n.cfg.ID:
 		return n.refuseDiscard(o.VM)
-	case o.Kind == model.OrderForceStart && !o.ConsentOnly && to == n.cfg.ID && n.refuseStart(o.VM) != none:
+	case o.Kind == model.CommandForceStart && !o.ConsentOnly && to == n.cfg.ID && n.refuseStart(o.VM) != none:
 		return n.refuseStart(o.VM)
 	case change.Kind == 0 && to == n.cfg.ID:
 		return n.refuseMove(n.vm(o.VM), o)

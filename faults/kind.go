@@ -71,7 +71,7 @@ const (
 	ClearFaults
 	// MTBF states how often a component may fail before it is left out of service.
 	MTBF
-	OrderVM
+	CommandVM
 	HandOver
 	FailOver
 	FailBack

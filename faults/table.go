@@ -139,7 +139,7 @@ func init() {
 			"Says how often a component may fail. always puts it back each time, never takes it out at once, a duration is its own mean time between failures."},
 		ReplaceHome: {"replace-home", ClassOperator, true, list(paramVM, paramFrom, paramTo), nil,
 			"The VM's second copy moves from the one host to the other."},
-		OrderVM: {"order-vm", ClassOperator, true, list(paramVM), nil,
+		CommandVM: {"order-vm", ClassOperator, true, list(paramVM), nil,
 			"A VM declared with later is created. Refused if no homes fit the policies."},
 		HandOver: {"hand-over", ClassOperator, true, list(paramVM), nil,
 			"A VM on shared storage stops, and starts on its other home."},

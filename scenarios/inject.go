@@ -30,7 +30,7 @@ func (w *simulation) Inject(f *faults.Fault, m, peer model.NodeID) error {
 	case faults.ClassDisk:
 		return w.hitDisk(f, m)
 	case faults.ClassOperator:
-		w.order(f, m, peer)
+		w.submit(f, m, peer)
 	default:
 		w.hitSoftware(f, m)
 	}
@@ -128,8 +128,8 @@ func (w *simulation) hitSoftware(f *faults.Fault, m model.NodeID) {
 	}
 }
 
-// order gives an operator's order; members are addressed by m where there is one.
-func (w *simulation) order(f *faults.Fault, m, peer model.NodeID) {
+// submit gives an operator's order; members are addressed by m where there is one.
+func (w *simulation) submit(f *faults.Fault, m, peer model.NodeID) {
 	switch f.Kind {
 	case faults.Override:
 		w.DeclareDead(m, peer)
@@ -154,8 +154,8 @@ func (w *simulation) order(f *faults.Fault, m, peer model.NodeID) {
 		w.JoinHost(m)
 	case faults.LeaveHost:
 		w.LeaveHost(m)
-	case faults.OrderVM:
-		w.OrderVM(w.VM(f.VM))
+	case faults.CommandVM:
+		w.CommandVM(w.VM(f.VM))
 	case faults.HandOver:
 		w.HandOver(w.VM(f.VM))
 	case faults.ReplaceHome:
@@ -194,8 +194,8 @@ var (
 )
 
 // RuleOf returns the order that a fault of the kind MTBF stands for, without its member and VM.
-func RuleOf(f *faults.Fault) model.Order {
-	return model.Order{Kind: model.OrderRepair, Component: parts[f.Part], Repair: model.Repair{Mode: modes[f.Repair], MTBF: f.Amount}}
+func RuleOf(f *faults.Fault) model.Command {
+	return model.Command{Kind: model.CommandRepair, Component: parts[f.Part], Repair: model.Repair{Mode: modes[f.Repair], MTBF: f.Amount}}
 }
 
 // rule states when a component is taken out of service.

@@ -7,9 +7,9 @@ import (
 
 // policies returns what the operator of a script states before the VMs are ordered. Sites and groups are numbered in
 // the order in which the script names them.
-func policies(s *script.Script) (list []model.Order) {
+func policies(s *script.Script) (list []model.Command) {
 	say := func(node model.NodeID, vm model.VMID, p model.Policy) {
-		list = append(list, model.Order{Kind: model.OrderPolicy, Node: node, VM: vm, Policy: p})
+		list = append(list, model.Command{Kind: model.CommandPolicy, Node: node, VM: vm, Policy: p})
 	}
 	sites := map[string]model.Site{"": model.NoSite}
 	for i, h := range s.Hosts {

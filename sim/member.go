@@ -193,12 +193,12 @@ func (m *member) begin() {
 	if lease := w.opt.Timing.OutputLease; lease > 0 {
 		m.tell(&model.Event{Kind: model.EventOutputLease, Duration: lease})
 	}
-	w.orderVMs(m)
+	w.submitVMs(m)
 }
 
-// orderVMs is the operator who sets the pool up: what there is to state is stated, and each VM is ordered from its home
+// submitVMs is the operator who sets the pool up: what there is to state is stated, and each VM is ordered from its home
 // until it exists.
-func (w *World) orderVMs(m *member) {
+func (w *World) submitVMs(m *member) {
 	stated := false
 	for _, v := range w.vms[1:] {
 		if v.spec.Later || w.operatorAt(v) != m.id {
@@ -210,10 +210,10 @@ func (w *World) orderVMs(m *member) {
 			w.statePolicies(m)
 		}
 		if m.node != nil && !exists {
-			m.tell(&model.Event{Kind: model.EventOperator, Order: w.creation(v)})
+			m.tell(&model.Event{Kind: model.EventOperator, Command: w.creation(v)})
 		}
 		if m.node != nil && v.recovery != model.NoNode && !w.monitor.points[v.id].begun {
-			m.tell(&model.Event{Kind: model.EventOperator, Order: v.cover()})
+			m.tell(&model.Event{Kind: model.EventOperator, Command: v.cover()})
 		}
 	}
 }

@@ -30,7 +30,7 @@ type monitor struct {
 	service    []service // by member
 	void       bool      // an operator let a member decide alone: what was decided without it is void
 	statements statements
-	orders     []given
+	commands   []given
 	violations []Violation
 	scratch    []disk.Sector
 }

@@ -58,8 +58,8 @@ func (o *monitor) shuttingDown(p *place, forMove bool) {
 	}
 	g.until = p.m.time().Add(o.w.opt.Timing.Engine.ShutdownAfter)
 	cfg := p.m.node.Pool().VM(p.vm.id)
-	ordered := slices.ContainsFunc(o.orders, func(g given) bool {
-		return g.order.VM == p.vm.id && (g.order.Move == model.MoveShutdown || g.order.Kind == model.OrderFailBack)
+	ordered := slices.ContainsFunc(o.commands, func(g given) bool {
+		return g.command.VM == p.vm.id && (g.command.Move == model.MoveShutdown || g.command.Kind == model.CommandFailBack)
 	})
 	if p.vm.spec.Moves == model.MoveLive && !ordered && !cfg.Shared {
 		o.breaks("R13", p, "the guest of generation %v is shut down for a move that could be live", p.inst.gen)
@@ -77,7 +77,7 @@ func (o *monitor) noticedMove(p *place, n *model.Notice, earlier []model.Effect)
 		holds := p.imageAt != 0 && cfg.Secondary == p.m.id && cfg.Gen == n.Gen && cfg.Level != model.LevelFT
 		// The checkpoint may be that of a guest which was stopped since.
 		anew := cfg.Cause == pool.KindStart ||
-			slices.ContainsFunc(o.orders, func(g given) bool { return g.order.VM == n.VM && g.order.Kind == model.OrderStart })
+			slices.ContainsFunc(o.commands, func(g given) bool { return g.command.VM == n.VM && g.command.Kind == model.CommandStart })
 		calledOff := !cfg.InSync.Has(cfg.Primary) &&
 			slices.ContainsFunc(earlier, func(e model.Effect) bool { return e.Kind == model.EffectDiscard && e.VM == n.VM })
 		if holds && !anew && !calledOff && proposed(n.Detail) == StageStartProposed {

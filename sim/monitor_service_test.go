@@ -54,7 +54,7 @@ func TestRetiredIsUsed(t *testing.T) {
 			w.monitor.stepped(m, []model.Effect{c.used})
 			require.Empty(t, w.Violations(), "it is in service")
 			rule := pool.Change{Kind: pool.KindRepair, Component: c.part.Component, Node: c.part.Node, VM: c.part.VM}
-			w.StateRule(model.Order{Component: rule.Component, Node: rule.Node, VM: rule.VM, Repair: model.Repair{Mode: model.RepairNever}})
+			w.StateRule(model.Command{Component: rule.Component, Node: rule.Node, VM: rule.VM, Repair: model.Repair{Mode: model.RepairNever}})
 			w.Run(w.now.Add(time.Second))
 			if w.CrashVM(1); rule.Component == model.ComponentDisk {
 				w.Disk(2, 1).FailWrites = -1

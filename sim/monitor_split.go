@@ -79,7 +79,7 @@ func (w *World) DiscardCopy(id model.NodeID, vm model.VMID) {
 	if p := w.nodes[id].vms[vm]; p != nil {
 		p.diverged = false
 	}
-	w.toPool(model.Order{Kind: model.OrderDiscardCopy, VM: vm, Node: id})
+	w.toPool(model.Command{Kind: model.CommandDiscardCopy, VM: vm, Node: id})
 }
 
 // Unheard reports whether the system disk of some host says that a guest wrote there while the given host was unheard.

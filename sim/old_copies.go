@@ -66,7 +66,7 @@ func (w *World) dismissRetained() {
 	pause := oldCopyInterval
 	for id := range w.Members().Retained.All() {
 		if !w.nodes[id].needed() {
-			w.toPool(model.Order{Kind: model.OrderLeave, Node: id, Dismiss: true})
+			w.toPool(model.Command{Kind: model.CommandLeave, Node: id, Dismiss: true})
 			pause = time.Second // or orders would pile up while there is no quorum
 		}
 	}

@@ -27,7 +27,7 @@ type Options struct {
 	Voters  int      // 0: what suits the size of the pool
 	VMs     []VM
 	// Policies are stated, in order, before the VMs are ordered; those about spare hosts are not known then.
-	Policies []model.Order
+	Policies []model.Command
 	// Documents has each VM's definition written with it, so that the pool uses the newest format.
 	Documents bool
 	// Bandwidth is what each of the availability links carries, in KiB/s. 0: 120,000, which is a link of 1 Gbit/s.

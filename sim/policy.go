@@ -34,8 +34,8 @@ func (w *World) operatorAt(v *load) model.NodeID {
 }
 
 // creation returns the order to protect a VM.
-func (w *World) creation(v *load) model.Order {
-	o := model.Order{Kind: model.OrderCreate, Within: persistent, VM: v.id, Level: v.spec.Level, Shared: v.spec.Shared, Node: v.homes[0]}
+func (w *World) creation(v *load) model.Command {
+	o := model.Command{Kind: model.CommandCreate, Within: persistent, VM: v.id, Level: v.spec.Level, Shared: v.spec.Shared, Node: v.homes[0]}
 	if v.homes[0] != model.NoNode {
 		o.Homes = model.Nodes(v.homes[:]...)
 	}
@@ -46,8 +46,8 @@ func (w *World) creation(v *load) model.Order {
 }
 
 // cover returns the order to give a VM its recovery copy.
-func (v *load) cover() model.Order {
-	return model.Order{Kind: model.OrderAddRecovery, Within: persistent, VM: v.id, Node: v.recovery, Target: v.spec.Target}
+func (v *load) cover() model.Command {
+	return model.Command{Kind: model.CommandAddRecovery, Within: persistent, VM: v.id, Node: v.recovery, Target: v.spec.Target}
 }
 
 // statePolicies gives the operator's statements to a member, in order. Those about hosts that are not in the pool wait
@@ -56,7 +56,7 @@ func (w *World) statePolicies(m *member) {
 	for _, o := range w.opt.Policies {
 		o.Within = persistent
 		if m.node != nil && (o.Node == model.NoNode || !w.nodes[o.Node].spare) {
-			m.tell(&model.Event{Kind: model.EventOperator, Order: o})
+			m.tell(&model.Event{Kind: model.EventOperator, Command: o})
 		}
 	}
 }

@@ -10,12 +10,12 @@ import (
 	"holdfast/sim/guest"
 )
 
-func statement(node model.NodeID, vm model.VMID, p model.Policy) model.Order {
-	return model.Order{Kind: model.OrderPolicy, Node: node, VM: vm, Policy: p}
+func statement(node model.NodeID, vm model.VMID, p model.Policy) model.Command {
+	return model.Command{Kind: model.CommandPolicy, Node: node, VM: vm, Policy: p}
 }
 
 // governedWorld is a pool of four hosts on two sites with room for 4 GiB each, and VMs of 1 GiB whose homes are chosen.
-func governedWorld(t *testing.T, vms int, more ...model.Order) *World {
+func governedWorld(t *testing.T, vms int, more ...model.Command) *World {
 	o := Options{Seed: 1, Hosts: []string{"a", "b", "c", "d"}}
 	for id := model.NodeID(1); id <= 4; id++ {
 		o.Policies = append(o.Policies, statement(id, 0, model.Policy{Kind: model.PolicyHost, Site: model.Site(id+1) / 2, Memory: 4096}))

@@ -49,11 +49,11 @@ func (w *World) PowerOffVM(vm model.VMID) {
 }
 
 // StopVM is the order to switch a VM off.
-func (w *World) StopVM(vm model.VMID) { w.toPool(model.Order{Kind: model.OrderStop, VM: vm}) }
+func (w *World) StopVM(vm model.VMID) { w.toPool(model.Command{Kind: model.CommandStop, VM: vm}) }
 
 // StartVM is the order to switch it on again.
 func (w *World) StartVM(vm model.VMID) {
-	w.toPool(model.Order{Kind: model.OrderStart, VM: vm, Within: persistent})
+	w.toPool(model.Command{Kind: model.CommandStart, VM: vm, Within: persistent})
 }
 
 // StartAll has all VMs switched on that are off. The operator looks every second for half a minute, because an order to switch one off may
@@ -93,13 +93,13 @@ func (w *World) awaitsResync(cfg *pool.Config) bool {
 }
 
 // ForgetVM is the order to end the protection of a VM that is off.
-func (w *World) ForgetVM(vm model.VMID) { w.toPool(model.Order{Kind: model.OrderForget, VM: vm}) }
+func (w *World) ForgetVM(vm model.VMID) { w.toPool(model.Command{Kind: model.CommandForget, VM: vm}) }
 
 // WriteDocument is the order to write the VM's document over the one that the operator has read.
 func (w *World) WriteDocument(vm model.VMID) {
 	w.At(w.now, func() {
 		before := w.Wisest().Document(model.DocumentKey{VM: vm})
-		w.toPool(model.Order{Kind: model.OrderDocument, VM: vm, Revision: before.Revision, Data: strconv.FormatUint(w.nextLife(), 10)})
+		w.toPool(model.Command{Kind: model.CommandDocument, VM: vm, Revision: before.Revision, Data: strconv.FormatUint(w.nextLife(), 10)})
 	})
 }
 

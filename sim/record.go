@@ -76,5 +76,5 @@ func (w *World) acceptLoss(m *member, n *model.Notice) {
 	if n.Kind != model.NoticeDiverged || n.Gen.Era() == 0 || m.overrode || m.place(n.VM).diverged {
 		return
 	}
-	w.order(m.id, model.Order{Kind: model.OrderDiscardCopy, VM: n.VM, Node: m.id, Within: persistent})
+	w.submit(m.id, model.Command{Kind: model.CommandDiscardCopy, VM: n.VM, Node: m.id, Within: persistent})
 }

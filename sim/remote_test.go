@@ -60,7 +60,7 @@ func TestRemoteHostDelaysNoDecision(t *testing.T) {
 		w := newRemoteWorld(t, seed, model.LevelFT)
 		require.NotEqual(t, remoteHost, w.nodes[firstHome].node.Leader())
 
-		w.order(firstHome, model.Order{Kind: model.OrderMigrate, VM: 1})
+		w.submit(firstHome, model.Command{Kind: model.CommandMigrate, VM: 1})
 		moved := timeUntil(t, w, func() bool { return w.nodes[secondHome].node.Runs(1) })
 		require.Less(t, moved, remoteDelay)
 		timeUntil(t, w, func() bool { return w.Redundant(1) })
@@ -146,7 +146,7 @@ func TestResyncOutlastsAChangeOfTheRecoveryCopy(t *testing.T) {
 	changeWires(w, firstHome, secondHome, func(wire *Wire) { wire.Cut, wire.Delay = false, remoteDelay })
 	timeUntil(t, w, func() bool { return resyncs() > before })
 
-	w.order(firstHome, model.Order{Kind: model.OrderAddRecovery, VM: 1, Node: remoteHost, Target: time.Minute, Within: time.Second})
+	w.submit(firstHome, model.Command{Kind: model.CommandAddRecovery, VM: 1, Node: remoteHost, Target: time.Minute, Within: time.Second})
 	timeUntil(t, w, func() bool { return w.Config(1).TargetMS == 60_000 })
 	require.True(t, w.Config(1).Exposed(), "the resync is still under way")
 	timeUntil(t, w, func() bool { return !w.Config(1).Exposed() })

@@ -55,7 +55,7 @@ func requireFailover(t *testing.T, w *World) {
 func TestPartlyCompleteWriteIsReplayed(t *testing.T) {
 	for name, forget := range map[string]func(*World){
 		"the disk grows": func(w *World) {
-			grow := model.Order{Kind: model.OrderGrow, VM: 1, Disk: model.Space{Extents: diskExtents, ExtentSectors: extentSectors}}
+			grow := model.Command{Kind: model.CommandGrow, VM: 1, Disk: model.Space{Extents: diskExtents, ExtentSectors: extentSectors}}
 			w.give(w.nodes[1], grow)
 		},
 		"the daemon restarts": func(w *World) { w.KillDaemon(1, 50*time.Millisecond) },

@@ -217,7 +217,7 @@ type Event struct {
 	ID      uint64
 	Sum     uint64
 	IO      IO
-	Order   Order
+	Command Command
 	Message Message
 	Hosts   NodeSet
 	Data    []byte

@@ -94,11 +94,11 @@ const (
 	// (last write sent; extents of later ones stay), Data (extent bitmap).
 	MsgChanged
 
-	// MsgOrder passes an operator's order on to the host that can carry it out, until MsgAnswer comes. ID is the
+	// MsgCommand passes an operator's order on to the host that can carry it out, until MsgAnswer comes. ID is the
 	// sender's number of it, and Seq the receiver's life that it is for. Session is how many milliseconds are left for
 	// it. The order is in Count (OrderKind), VM, Subject (Node), Hears (Homes), Epoch (Level) and Gen (Expect).
 	// Links is its Move.
-	MsgOrder
+	MsgCommand
 	// MsgAnswer says what became of it: ID, Seq (the receiver's life that had asked), Count (Code; 0: it is carried out), Data (the reason
 	// in words). FlagOn: it is a move that has begun, and the outcome follows.
 	MsgAnswer
@@ -124,7 +124,7 @@ var messageNames = [...]string{
 	MsgReadDone: "read-done", MsgStable: "stable", MsgResync: "resync", MsgIntent: "intent",
 	MsgCopy: "copy", MsgCopied: "copied", MsgForward: "forward", MsgShipOpen: "ship-open", MsgShipState: "ship-state",
 	MsgShipWrite: "ship-write", MsgShipExtent: "ship-extent", MsgShipPoint: "ship-point", MsgShipAck: "ship-ack",
-	MsgChanged: "changed", MsgOrder: "order", MsgAnswer: "answer", MsgSum: "sum", MsgSummed: "summed",
+	MsgChanged: "changed", MsgCommand: "order", MsgAnswer: "answer", MsgSum: "sum", MsgSummed: "summed",
 	MsgProbe: "probe", MsgProbeAck: "probe-ack",
 }
 

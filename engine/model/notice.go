@@ -169,14 +169,14 @@ func ParseNotice(s string) (kind NoticeKind, ok bool) {
 
 // Notice is something that people and metrics must be able to see.
 type Notice struct {
-	Kind   NoticeKind
-	Node   NodeID
-	VM     VMID
-	Link   Link
-	Gen    Gen
-	Epoch  Epoch
-	Detail string
-	Order  uint64 // the ID of the order that it is about; 0: none
-	Code   Code   // why it was refused, or waits
-	Number uint16 // of the document
+	Kind    NoticeKind
+	Node    NodeID
+	VM      VMID
+	Link    Link
+	Gen     Gen
+	Epoch   Epoch
+	Detail  string
+	Command uint64 // the ID of the order that it is about; 0: none
+	Code    Code   // why it was refused, or waits
+	Number  uint16 // of the document
 }

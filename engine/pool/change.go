@@ -173,7 +173,7 @@ type Change struct {
 	Shared      bool // the disk is shared storage that both homes reach
 	Repair      model.Repair
 	TargetMS    uint32 // recovery point target in milliseconds; of KindAddRecovery only
-	Order       uint64 // the number of the order, if it has one and Expect says something else; see OrderNumber
+	Command     uint64 // the number of the order, if it has one and Expect says something else; see OrderNumber
 	Number      uint16 // of the document, which KindDocument writes, and KindCreate, KindGrow and KindOn with Data
 	Data        string
 	Disk        model.Space // of KindCreate, KindGrow and KindOn only
@@ -202,7 +202,7 @@ func (c Change) Format() uint8 {
 		least = model.Protocol7
 	case c.Disk != model.Space{}:
 		least = model.Protocol4
-	case c.Order != 0 || c.Data != "":
+	case c.Command != 0 || c.Data != "":
 		least = model.Protocol3
 	case c.Shared || c.Kind == KindOverride && c.Expect != 0:
 		least = model.Protocol2
@@ -239,7 +239,7 @@ func (c Change) Encode() []byte {
 	if format < model.Protocol3 {
 		return b
 	}
-	b = protowire.AppendVarint(b, c.Order)
+	b = protowire.AppendVarint(b, c.Command)
 	if c.Kind.documents(format) {
 		b = protowire.AppendString(protowire.AppendVarint(b, uint64(c.Number)), c.Data)
 	}
@@ -278,7 +278,7 @@ func Decode(data []byte) (Change, error) {
 		c.Repair = d.repair()
 	}
 	if d.format >= model.Protocol3 {
-		c.Order = d.number("number of the order")
+		c.Command = d.number("number of the order")
 		if c.Kind.documents(d.format) {
 			c.Number, c.Data = uint16(d.below("number of the document", 1<<16)), d.text("document", c.Kind.maxData())
 		}

@@ -85,7 +85,7 @@ func (k Kind) maxData() int {
 
 // Together returns the order that carries out several of kind OrderDocument in one entry of the log, all or none. It needs
 // model.Protocol9. Its Data is that version, and then each write's member, VM, number, replaced revision, length and bytes.
-func Together(writes ...model.Order) model.Order {
+func Together(writes ...model.Command) model.Command {
 	b := []byte{model.Protocol9}
 	for i := range writes {
 		w := &writes[i]
@@ -94,7 +94,7 @@ func Together(writes ...model.Order) model.Order {
 		}
 		b = protowire.AppendString(b, w.Data)
 	}
-	return model.Order{Kind: model.OrderDocuments, Data: string(b)}
+	return model.Command{Kind: model.CommandDocuments, Data: string(b)}
 }
 
 // Writes returns one command for each document that c writes or removes. Malformed Data of KindDocuments writes none.

@@ -122,6 +122,6 @@ func (s *State) dropEmpty() {
 // forget drops what is known of a host that left: of its parts, and of what it ordered.
 func (s *State) forget(node model.NodeID) {
 	s.parts = slices.DeleteFunc(s.parts, func(h Health) bool { return h.Node == node })
-	s.orders = slices.DeleteFunc(s.orders, func(o passed) bool { return o.by == node })
+	s.commands = slices.DeleteFunc(s.commands, func(o passed) bool { return o.by == node })
 	s.documents = slices.DeleteFunc(s.documents, func(d model.Document) bool { return d.Node == node })
 }

@@ -142,7 +142,7 @@ func TestWitnessComesAndGoes(t *testing.T) {
 	require.NoError(t, apply(3, false))
 	require.ErrorIs(t, apply(4, false), ErrWitness)
 	require.Equal(t, model.Nodes(1, 2, 3), s.Members().All())
-	require.NoError(t, s.Apply(9, Change{Kind: KindMaintain, By: 3, Order: 1, Node: 2}).Refused)
+	require.NoError(t, s.Apply(9, Change{Kind: KindMaintain, By: 3, Command: 1, Node: 2}).Refused)
 	index = 9
 	require.NoError(t, apply(3, true))
 	again, err := Restore(s.Snapshot())
@@ -189,21 +189,21 @@ func TestDocumentsTogetherAreWrittenAllOrNone(t *testing.T) {
 		return s.Apply(index, change).Refused
 	}
 	large := strings.Repeat("x", model.MaxDocument)
-	require.NoError(t, apply(Together(model.Order{Number: 6, Data: large}, model.Order{VM: 7, Number: 4, Data: "first"}).Data))
+	require.NoError(t, apply(Together(model.Command{Number: 6, Data: large}, model.Command{VM: 7, Number: 4, Data: "first"}).Data))
 	before := []model.Document{
 		{DocumentKey: model.DocumentKey{Number: 6}, Revision: 1, Data: large},
 		{DocumentKey: model.DocumentKey{VM: 7, Number: 4}, Revision: 1, Data: "first"},
 	}
 	require.Equal(t, before, s.Documents())
 
-	good := model.Order{Number: 6, Revision: 1, Data: "second"}
-	require.ErrorIs(t, apply(Together(good, model.Order{VM: 7, Number: 4, Data: "stale"}).Data), ErrRevision)
-	require.ErrorIs(t, apply(Together(good, model.Order{Node: 9, Data: "of nobody"}).Data), ErrMember)
+	good := model.Command{Number: 6, Revision: 1, Data: "second"}
+	require.ErrorIs(t, apply(Together(good, model.Command{VM: 7, Number: 4, Data: "stale"}).Data), ErrRevision)
+	require.ErrorIs(t, apply(Together(good, model.Command{Node: 9, Data: "of nobody"}).Data), ErrMember)
 	require.ErrorIs(t, apply(Together(good, good).Data), ErrDocument)
 	require.ErrorIs(t, apply(Together(good).Data+"\x00"), ErrDocument)
 	require.ErrorIs(t, apply(""), ErrDocument)
 	require.Equal(t, before, s.Documents())
 
-	require.NoError(t, apply(Together(good, model.Order{VM: 7, Number: 4, Revision: 1}).Data))
+	require.NoError(t, apply(Together(good, model.Command{VM: 7, Number: 4, Revision: 1}).Data))
 	require.Equal(t, []model.Document{{DocumentKey: model.DocumentKey{Number: 6}, Revision: index, Data: "second"}}, s.Documents())
 }

@@ -41,8 +41,8 @@ func TestExclusiveCommands(t *testing.T) {
 		return Change{Kind: KindDocument, VM: vm, By: 1, Number: 1, Expect: model.Gen(vm), Data: document}
 	}
 	both := Together(
-		model.Order{VM: 1, Number: 1, Revision: 1, Data: "db sdb=x sdd"},
-		model.Order{VM: 2, Number: 1, Revision: 2, Data: "old sdc sdd"},
+		model.Command{VM: 1, Number: 1, Revision: 1, Data: "db sdb=x sdd"},
+		model.Command{VM: 2, Number: 1, Revision: 2, Data: "old sdc sdd"},
 	)
 	for name, c := range map[string]struct {
 		change  Change

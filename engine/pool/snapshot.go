@@ -66,7 +66,7 @@ func (s *State) Snapshot() []byte {
 	if !s.rules.Empty() {
 		b = appendRules(b, &s.rules)
 	}
-	b = appendOrders(appendRecovery(b, s.vms, s.Format()), s.orders)
+	b = appendCommands(appendRecovery(b, s.vms, s.Format()), s.commands)
 	b = appendSpaces(appendDocuments(appendPast(appendOff(b, s.vms), s.past), s.documents), s.vms)
 	return appendRetained(b, s.members.Retained)
 }
@@ -92,7 +92,7 @@ func (s *State) Format() uint8 {
 	if len(s.documents)+len(s.past) > 0 || slices.ContainsFunc(s.vms, func(c Config) bool { return c.Off || c.Cause.Format() >= model.Protocol3 }) {
 		return model.Protocol3
 	}
-	if s.members.Leaving|s.members.Maintenance != 0 || len(s.parts)+len(s.orders) > 0 || !s.rules.Empty() {
+	if s.members.Leaving|s.members.Maintenance != 0 || len(s.parts)+len(s.commands) > 0 || !s.rules.Empty() {
 		return model.Protocol2
 	}
 	for i := range s.vms {
@@ -129,8 +129,8 @@ func Restore(data []byte) (*State, error) {
 		if d.section(sectionRecovery) {
 			d.recovery(s)
 		}
-		if d.section(sectionOrders) {
-			d.orders(s)
+		if d.section(sectionCommands) {
+			d.commands(s)
 		}
 	}
 	if d.format >= model.Protocol3 {

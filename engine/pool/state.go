@@ -24,7 +24,7 @@ type State struct {
 	vms       []Config // ordered by VM
 	overrides []Override
 	parts     []Health         // ordered by Part
-	orders    []passed         // ordered by member
+	commands  []passed         // ordered by member
 	documents []model.Document // ordered by key
 	past      []Past           // ordered by VM
 	rules     policy.Rules

@@ -79,7 +79,7 @@ func drawChange(t *rapid.T, s *State) Change {
 	if c.Kind.Numbered() {
 		c.Expect = model.Gen(rapid.IntRange(0, 9).Draw(t, "number"))
 	} else {
-		c.Order = rapid.Uint64Range(0, 9).Draw(t, "number")
+		c.Command = rapid.Uint64Range(0, 9).Draw(t, "number")
 	}
 	drawRecords(t, s, &c)
 	if c.Kind == KindCreate && rapid.Bool().Draw(t, "a disk of its own size") {
@@ -110,7 +110,7 @@ func TestInvariants(t *testing.T) {
 			change := drawChange(t, s)
 			before, overrides, bytes := s.VM(change.VM), len(s.Overrides()), s.Snapshot()
 			members, vms := s.Members(), slices.Clone(s.VMs())
-			decided := change.OrderNumber() != 0 && s.Decided(&change)
+			decided := change.CommandNumber() != 0 && s.Decided(&change)
 			predicted, refusal := s.Check(change)
 			format := s.Format()
 			index += rapid.Uint64Range(1, 3).Draw(t, "gap")
@@ -126,7 +126,7 @@ func TestInvariants(t *testing.T) {
 				s.applied = index
 				again, err := Restore(bytes)
 				require.NoError(t, err)
-				again.applied, again.orders = index, s.orders
+				again.applied, again.commands = index, s.commands
 				require.Equal(t, again.Snapshot(), s.Snapshot(), "a refusal changes nothing but which orders are decided")
 			case change.Kind.ForVM():
 				require.NoError(t, refusal)
@@ -137,7 +137,7 @@ func TestInvariants(t *testing.T) {
 			membersHold(t, s, members, change, result.OK)
 			rulesHold(t, s, &change, result.OK)
 			eraHolds(t, s, vms, &change, result.OK)
-			ordersHold(t, s, decided, &change, result)
+			commandsHold(t, s, decided, &change, result)
 			again, err := Restore(s.Snapshot())
 			require.NoError(t, err)
 			require.Equal(t, s.Snapshot(), again.Snapshot())
@@ -380,9 +380,9 @@ func FuzzDecode(f *testing.F) {
 	f.Add(Change{Kind: KindCreate, VM: 1, By: 1, Node: 1, Level: model.LevelFT, Homes: model.Nodes(1, 2)}.Encode())
 	f.Add(Change{Kind: KindPolicy, By: 1, Node: 1, Policy: model.Policy{Kind: model.PolicyHost, Site: 2, Memory: 4096}}.Encode())
 	f.Add(Change{Kind: KindAddRecovery, VM: 1, Expect: 2, By: 1, Node: 3, TargetMS: 1000}.Encode())
-	f.Add(Change{Kind: KindDocument, VM: 1, Expect: 2, By: 1, Order: 300, Number: 3, Data: "text"}.Encode())
+	f.Add(Change{Kind: KindDocument, VM: 1, Expect: 2, By: 1, Command: 300, Number: 3, Data: "text"}.Encode())
 	f.Add(Change{Kind: KindCreate, VM: 1, By: 1, Node: 1, Homes: model.Nodes(1, 2), Disk: model.Space{Extents: 700, ExtentSectors: 2048}}.Encode())
-	f.Add(Change{Kind: KindDocuments, By: 1, Order: 300, Data: twoWrites}.Encode())
+	f.Add(Change{Kind: KindDocuments, By: 1, Command: 300, Data: twoWrites}.Encode())
 	f.Fuzz(func(t *testing.T, data []byte) {
 		if c, err := Decode(data); err == nil {
 			require.Equal(t, data, c.Encode())
@@ -390,14 +390,14 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-var twoWrites = Together(model.Order{Number: 6, Data: "pool"}, model.Order{VM: 7, Number: 4, Data: "VM"}).Data
+var twoWrites = Together(model.Command{Number: 6, Data: "pool"}, model.Command{VM: 7, Number: 4, Data: "VM"}).Data
 
 // Decode does not look into the Data of KindDocuments, so any bytes can reach Apply.
 func FuzzDocuments(f *testing.F) {
 	for n := range len(twoWrites) + 1 {
 		f.Add(twoWrites[:n])
 	}
-	f.Add(Together(model.Order{Node: 2, Data: "member"}, model.Order{Node: 2, VM: 7, Data: "both"}).Data)
+	f.Add(Together(model.Command{Node: 2, Data: "member"}, model.Command{Node: 2, VM: 7, Data: "both"}).Data)
 	f.Fuzz(func(t *testing.T, data string) {
 		s := New(three)
 		if !s.Apply(1, Change{Kind: KindDocuments, By: 1, Data: data}).OK {

@@ -21,7 +21,7 @@ func (v *VM) reconcileElsewhere() {
 		v.notify(model.NoticeFailedBack, v.cfg.Primary).Gen = v.cfg.Gen
 		v.pendingMove.finish(success)
 	}
-	if v.shipping.stay(); v.pendingMove.is(model.OrderFailBack) {
+	if v.shipping.stay(); v.pendingMove.is(model.CommandFailBack) {
 		v.pendingMove.finish(OutcomeUnknown)
 	}
 	if v.cfg.Recovery != v.Self {
@@ -29,7 +29,7 @@ func (v *VM) reconcileElsewhere() {
 		return
 	}
 	v.recovery.keep()
-	if v.pendingMove.is(model.OrderFailOver) {
+	if v.pendingMove.is(model.CommandFailOver) {
 		v.failOver()
 	}
 	v.proposal.settle()
@@ -86,7 +86,7 @@ func (v *VM) beginReturn() bool {
 	if v.move.goesBack(v.returning()); v.move.returns {
 		return true
 	}
-	if !v.pendingMove.is(model.OrderFailBack) || !v.shipping.mayReturn() || v.instance.stopped() {
+	if !v.pendingMove.is(model.CommandFailBack) || !v.shipping.mayReturn() || v.instance.stopped() {
 		return false
 	}
 	if !v.dismissPartner() {
@@ -101,7 +101,7 @@ func (v *VM) beginReturn() bool {
 
 // returning reports whether the end of the guest begins the last step of a fail-back.
 func (v *VM) returning() bool {
-	return v.move.returns && v.pendingMove.is(model.OrderFailBack) && v.isPrimary() && !v.instance.stopped()
+	return v.move.returns && v.pendingMove.is(model.CommandFailBack) && v.isPrimary() && !v.instance.stopped()
 }
 
 // returns does the next step of a fail-back, while no instance runs; false: there is none, or it was given up.

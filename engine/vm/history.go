@@ -103,7 +103,7 @@ func (v *VM) cancelWork() {
 	v.endIdle()
 	v.recovery.endTest(copyGone)
 	switch {
-	case v.pendingMove.is(model.OrderFailOver):
+	case v.pendingMove.is(model.CommandFailOver):
 		v.pendingMove.finish(copyGone)
 	case v.shipping.last != nil: // its guest was stopped for a fail-back
 		v.pendingMove.finish(OutcomeUnknown)

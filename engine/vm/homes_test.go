@@ -97,12 +97,12 @@ func TestCannotRun(t *testing.T) {
 // TestOutOfServiceStays: a guest that runs, and is not to be started any more, is not ended to be started elsewhere.
 func TestOutOfServiceStays(t *testing.T) {
 	for name, c := range map[string]struct {
-		kind   model.OrderKind
+		kind   model.CommandKind
 		change func(*VM)
 	}{
-		"migrated":    {model.OrderMigrate, func(*VM) {}},
-		"handed over": {model.OrderHandOver, func(v *VM) { v.cfg.Level, v.cfg.Shared = model.LevelRestart, true }},
-		"returned":    {model.OrderFailBack, func(v *VM) { v.cfg.Former = model.Nodes(2, 3) }},
+		"migrated":    {model.CommandMigrate, func(*VM) {}},
+		"handed over": {model.CommandHandOver, func(v *VM) { v.cfg.Level, v.cfg.Shared = model.LevelRestart, true }},
+		"returned":    {model.CommandFailBack, func(v *VM) { v.cfg.Former = model.Nodes(2, 3) }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			v := homes(1, 2)
@@ -110,7 +110,7 @@ func TestOutOfServiceStays(t *testing.T) {
 			v.instance.state = running
 			c.change(v)
 			n.retired[pool.Part{Component: model.ComponentVM, VM: 7}] = true
-			in := v.Order(&model.Order{Kind: c.kind, VM: 7, Node: 2}, model.Never)
+			in := v.HandleCommand(&model.Command{Kind: c.kind, VM: 7, Node: 2}, model.Never)
 			require.Equal(t, retired, in)
 			require.Zero(t, v.pendingMove.kind)
 		})

@@ -142,7 +142,7 @@ func (v *VM) giveAway() {
 	case how != model.MoveShutdown && v.canMoveLive():
 		v.move.pause()
 		v.copyMemory()
-	case how == model.MoveLive || !v.pendingMove.is(model.OrderMigrate) && v.movable() && !v.instance.leaving && v.move.waits():
+	case how == model.MoveLive || !v.pendingMove.is(model.CommandMigrate) && v.movable() && !v.instance.leaving && v.move.waits():
 		v.cancelLive()
 	default:
 		if v.cancelLive(); v.stopsFor(v.partner.home) {
@@ -175,7 +175,7 @@ func (v *VM) copyMemory() {
 	if !v.pairing.established() {
 		return
 	}
-	if !v.move.live && (v.pendingMove.is(model.OrderMigrate) || !v.move.rests() && !v.pairing.rests() && !v.move.queues()) {
+	if !v.move.live && (v.pendingMove.is(model.CommandMigrate) || !v.move.rests() && !v.pairing.rests() && !v.move.queues()) {
 		v.move.beginLive(v.partner.home)
 		v.pairing.upgrade(v.instance.gen)
 	}
@@ -221,7 +221,7 @@ func (v *VM) reviewLive() {
 	case p == nil || !p.Upgrading():
 		v.move.endLive(true)
 		failed := Obstacle{model.CodeFailed, "the live migration has failed, and the guest runs on where it was; try again, or move it with a shutdown"}
-		if v.pendingMove.is(model.OrderMigrate) {
+		if v.pendingMove.is(model.CommandMigrate) {
 			v.pendingMove.finish(failed)
 			return
 		}

@@ -15,16 +15,16 @@ type pendingMove struct {
 	lifecycle.Timer
 	partner *partner
 
-	kind   model.OrderKind // 0 if there is none
-	method model.Move      // of an OrderMigrate
+	kind   model.CommandKind // 0 if there is none
+	method model.Move        // of an OrderMigrate
 }
 
 // success is the outcome of a move that was carried out.
 var success Obstacle
 
-func (m *pendingMove) is(kind model.OrderKind) bool { return m.kind == kind }
+func (m *pendingMove) is(kind model.CommandKind) bool { return m.kind == kind }
 
-func (m *pendingMove) start(kind model.OrderKind, method model.Move, deadline model.Time) {
+func (m *pendingMove) start(kind model.CommandKind, method model.Move, deadline model.Time) {
 	m.kind, m.method = kind, method
 	m.Timer = lifecycle.Timer{Accepted: m.now(), Deadline: deadline}
 }
@@ -34,7 +34,7 @@ func (m *pendingMove) finish(outcome Obstacle) {
 	if m.kind == 0 {
 		return
 	}
-	if m.is(model.OrderReplaceHome) && outcome != success {
+	if m.is(model.CommandReplaceHome) && outcome != success {
 		m.partner.stay() // otherwise the copy could still move after the refusal
 	}
 	m.kind, m.method, m.Timer = 0, model.MoveDefault, lifecycle.Timer{}
@@ -54,7 +54,7 @@ func (v *VM) reviewPendingMove() {
 // only failOver can withdraw it, and so does a test, which begins at once.
 func (v *VM) pendingMoveState() (lifecycle.State, Obstacle) {
 	switch v.pendingMove.kind {
-	case model.OrderMigrate:
+	case model.CommandMigrate:
 		targetLost := v.probe.lost() || v.probe.pending() && !v.complete()
 		handingOver := v.pairing.primary != nil && v.pairing.primary.Suspended()
 		switch {
@@ -65,11 +65,11 @@ func (v *VM) pendingMoveState() (lifecycle.State, Obstacle) {
 		case v.instance.state == running && v.Moving() == 0 && !handingOver:
 			return lifecycle.Waiting, otherSilent
 		}
-	case model.OrderReplaceHome:
+	case model.CommandReplaceHome:
 		if proposed := v.partner.askedIn == v.cfg.Gen; !proposed {
 			return lifecycle.Waiting, Obstacle{model.CodeNoAnswer, "the second copy could not be moved in time; check the new host, and try again"}
 		}
-	case model.OrderFailBack:
+	case model.CommandFailBack:
 		if v.probe.lost() {
 			return lifecycle.Finished, Obstacle{model.CodeNoAnswer, "the host to which the VM is to return does not answer"}
 		}
@@ -84,11 +84,11 @@ func (v *VM) pendingMoveState() (lifecycle.State, Obstacle) {
 func (v *VM) moved(next *pool.Config) {
 	left := next.Primary != v.Self
 	switch {
-	case v.pendingMove.is(model.OrderMigrate) && left:
+	case v.pendingMove.is(model.CommandMigrate) && left:
 		v.pendingMove.finish(success)
-	case v.pendingMove.is(model.OrderMigrate):
+	case v.pendingMove.is(model.CommandMigrate):
 		v.pendingMove.finish(Obstacle{model.CodeFailed, "the VM could not be moved to its other host; try again"})
-	case v.pendingMove.is(model.OrderReplaceHome) && left:
+	case v.pendingMove.is(model.CommandReplaceHome) && left:
 		v.pendingMove.finish(Obstacle{model.CodeNotHere, "the VM runs on its other home by now; try again if it still needs another second home"})
 	}
 	if left {
@@ -99,9 +99,9 @@ func (v *VM) moved(next *pool.Config) {
 // secondHomeChanged finishes a move that involved the previous second home.
 func (v *VM) secondHomeChanged(home model.NodeID) {
 	switch {
-	case v.pendingMove.is(model.OrderReplaceHome) && home == v.partner.instead:
+	case v.pendingMove.is(model.CommandReplaceHome) && home == v.partner.instead:
 		v.pendingMove.finish(success)
-	case v.pendingMove.is(model.OrderReplaceHome) || v.pendingMove.is(model.OrderMigrate):
+	case v.pendingMove.is(model.CommandReplaceHome) || v.pendingMove.is(model.CommandMigrate):
 		v.pendingMove.finish(Obstacle{model.CodeNotHere, "the VM has another second home by now; check the status, and try again if necessary"})
 	}
 }

@@ -60,7 +60,7 @@ func (r *recovery) fail() {
 // happen no more: what was proposed names a generation that is past. A test ends without an outcome.
 func (r *recovery) leave() {
 	switch {
-	case !r.pendingMove.is(model.OrderFailOver):
+	case !r.pendingMove.is(model.CommandFailOver):
 	case r.isPrimary():
 		notice := r.notify(model.NoticeFailedOver, r.Self)
 		notice.Gen = r.cfg.Gen

@@ -47,13 +47,13 @@ func TestTakeOver(t *testing.T) {
 				point = 0
 			}
 			v.recovery.askedIn, v.recovery.target = c.asked, dr.NewTarget(0, 7, settings.Recovery, 1, c.history, gen, point)
-			v.pendingMove.start(model.OrderFailOver, model.MoveDefault, model.Never)
+			v.pendingMove.start(model.CommandFailOver, model.MoveDefault, model.Never)
 			n.out.Reset()
 
 			v.failOver()
 			require.Equal(t, c.want, v.proposal.change.Kind)
 			require.Equal(t, c.refused, len(n.answered) > 0)
-			require.Equal(t, c.refused, !v.pendingMove.is(model.OrderFailOver))
+			require.Equal(t, c.refused, !v.pendingMove.is(model.CommandFailOver))
 			if c.want == pool.KindFailOver {
 				require.EqualValues(t, gen, v.recovery.askedIn)
 			}
@@ -129,15 +129,15 @@ func TestOverruledOrders(t *testing.T) {
 	cfg := pool.Config{VM: 7, Gen: 5, Level: model.LevelHA, Homes: model.Nodes(1, 2), Primary: 1, Secondary: 2,
 		InSync: model.Nodes(1, 2), Recovery: 3, History: 4, TargetMS: 500}
 	for name, c := range map[string]struct {
-		kind    model.OrderKind
+		kind    model.CommandKind
 		testing uint64
 		refused bool
 		stopped bool
 	}{
 		"nothing":   {},
-		"fail-over": {kind: model.OrderFailOver, refused: true},
-		"fail-back": {kind: model.OrderFailBack, refused: true},
-		"a test":    {kind: model.OrderTestFailOver, testing: 1, refused: true, stopped: true},
+		"fail-over": {kind: model.CommandFailOver, refused: true},
+		"fail-back": {kind: model.CommandFailBack, refused: true},
+		"a test":    {kind: model.CommandTestFailOver, testing: 1, refused: true, stopped: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := testNode(3)

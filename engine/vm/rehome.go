@@ -45,7 +45,7 @@ func (v *VM) rehome() bool {
 // withdrawsRehome asks for a new generation if an operator's move is overdue, because the log may still decide on the other home
 // until then. It reports whether it does.
 func (v *VM) withdrawsRehome() bool {
-	overdue := v.pendingMove.is(model.OrderReplaceHome) && v.pendingMove.Expired(v.now()) && v.partner.askedIn == v.cfg.Gen
+	overdue := v.pendingMove.is(model.CommandReplaceHome) && v.pendingMove.Expired(v.now()) && v.partner.askedIn == v.cfg.Gen
 	if overdue {
 		v.proposal.make(pool.Change{Kind: pool.KindBump})
 	}
@@ -80,7 +80,7 @@ func (v *VM) successor() model.NodeID {
 	}
 	if able == model.Nodes(v.partner.instead) { // a move that cannot be made must not be in the way of what can
 		v.partner.stay()
-		if v.pendingMove.is(model.OrderReplaceHome) {
+		if v.pendingMove.is(model.CommandReplaceHome) {
 			v.pendingMove.finish(Because(err))
 			return model.NoNode
 		}
@@ -144,7 +144,7 @@ func (v *VM) elsewhere() bool {
 	members := v.node.Members()
 	avoid := members.Leaving | members.Maintenance
 	switch {
-	case v.pendingMove.is(model.OrderMigrate):
+	case v.pendingMove.is(model.CommandMigrate):
 		return true
 	case avoid.Has(v.partner.home):
 		return false
@@ -175,7 +175,7 @@ func (v *VM) complete() bool {
 // emptied, or the disk here may have failed. But nobody starts the VM on the other home, and it gets another second
 // home only while it runs.
 func (v *VM) sayStays() {
-	members, migrates := v.node.Members(), v.pendingMove.is(model.OrderMigrate)
+	members, migrates := v.node.Members(), v.pendingMove.is(model.CommandMigrate)
 	wanted := members.Leaving&v.cfg.Homes != 0 || members.Maintenance.Has(v.Self) && !v.LeftAlone()
 	if v.instance.state != absent {
 		m := v.disk.mirror

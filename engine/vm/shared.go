@@ -176,7 +176,7 @@ func (v *VM) runShared() {
 // rehomeShared has the other home replaced if an operator has ordered that. The pool never chooses one by itself, because a home
 // needs the disks, and the operator's consent to being reset.
 func (v *VM) rehomeShared() {
-	if v.cfg.Off || !v.pendingMove.is(model.OrderReplaceHome) || v.withdrawsRehome() {
+	if v.cfg.Off || !v.pendingMove.is(model.CommandReplaceHome) || v.withdrawsRehome() {
 		return
 	}
 	v.partner.asks()

@@ -131,7 +131,7 @@ func (p *parser) sensible(t lex.Token, a Action, mentions []faults.Mention) erro
 		return p.c.Problem(t, fmt.Sprintf("found %s in a pool without a witness", f.Kind), "a witness statement above", "")
 	case f.Kind == faults.ForgetVM && !p.s.VMs[p.names[f.VM].vm].Later:
 		return p.c.Problem(t, fmt.Sprintf("found forget-vm of %q, which is there from the beginning", f.VM), "a VM that was declared with later", "")
-	case f.Kind == faults.OrderVM && !p.s.VMs[p.names[f.VM].vm].Later:
+	case f.Kind == faults.CommandVM && !p.s.VMs[p.names[f.VM].vm].Later:
 		return p.c.Problem(t, fmt.Sprintf("found order-vm of %q, which is there from the beginning", f.VM), "a VM that was declared with later", "")
 	case f.Kind == faults.Override:
 		p.later(t, func() bool { return p.overridable() }, func() (string, string) {

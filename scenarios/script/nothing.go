@@ -28,7 +28,7 @@ func (p *parser) hitsSomething(t lex.Token, f faults.Fault) {
 	case faults.CrashVM, faults.HangVM, faults.ShutDownVM:
 		refuse(func() bool {
 			vm := &p.s.VMs[p.names[f.VM].vm]
-			return !vm.Later || slices.ContainsFunc(p.s.Actions, func(a Action) bool { return a.Fault.Kind == faults.OrderVM && a.Fault.VM == f.VM })
+			return !vm.Later || slices.ContainsFunc(p.s.Actions, func(a Action) bool { return a.Fault.Kind == faults.CommandVM && a.Fault.VM == f.VM })
 		}, f.VM+" comes later and is never ordered", "an order-vm")
 	}
 }

@@ -80,7 +80,7 @@ var ErrRefused = errors.New("refused")
 type Member interface {
 	Status(ctx context.Context) (*v1.StatusResponse, error)
 	Invite(ctx context.Context, r *v1.InviteRequest) (*v1.InviteResponse, error)
-	Do(ctx context.Context, giver Giver, order *v1.DoRequest) (*v1.DoResponse, error)
+	Do(ctx context.Context, giver Giver, command *v1.DoRequest) (*v1.DoResponse, error)
 	Events(ctx context.Context, request *v1.EventsRequest) (*v1.EventsResponse, error)
 	Wait(ctx context.Context, request *v1.WaitRequest) (*v1.WaitResponse, error)
 	Halt(ctx context.Context, request *v1.HaltRequest) (*v1.HaltResponse, error)

@@ -28,16 +28,16 @@ func browserMayGive(r *v1.DoRequest) bool {
 	if r.Force {
 		return false
 	}
-	switch order := r.Order.(type) {
+	switch command := r.Order.(type) {
 	case *v1.DoRequest_Protect:
-		return order.Protect.GetConfig() == ""
+		return command.Protect.GetConfig() == ""
 	case *v1.DoRequest_CreateVm, *v1.DoRequest_ChangeDisc, *v1.DoRequest_Reboot: // a host opens their path only if it is an ISO image
 		return true
 	case *v1.DoRequest_PowerDown, *v1.DoRequest_DeleteVm: // both need a name as confirmation
 		return true
 	case *v1.DoRequest_Configure: // the options of a NIC can name a script; the data of a removed disk is kept
-		hasDevice := slices.ContainsFunc(order.Configure.GetAddDisks(), func(d *v1.NewDisk) bool { return d.GetDevice() != "" })
-		return order.Configure.GetConfig() == "" && len(order.Configure.GetAddNics()) == 0 && !hasDevice
+		hasDevice := slices.ContainsFunc(command.Configure.GetAddDisks(), func(d *v1.NewDisk) bool { return d.GetDevice() != "" })
+		return command.Configure.GetConfig() == "" && len(command.Configure.GetAddNics()) == 0 && !hasDevice
 	case *v1.DoRequest_TakeSnapshot, *v1.DoRequest_DeleteSnapshot, *v1.DoRequest_RevertSnapshot, *v1.DoRequest_CloneVm:
 		return true
 	case *v1.DoRequest_StoreBackup, *v1.DoRequest_RestoreBackup, *v1.DoRequest_SetDestination:
@@ -47,7 +47,7 @@ func browserMayGive(r *v1.DoRequest) bool {
 	case *v1.DoRequest_RebootMember, *v1.DoRequest_AddBridge, *v1.DoRequest_AddLink, *v1.DoRequest_Qualify, *v1.DoRequest_Drill:
 		return true
 	case *v1.DoRequest_AddRecovery:
-		return order.AddRecovery.GetBridges() == nil
+		return command.AddRecovery.GetBridges() == nil
 	case *v1.DoRequest_ProtectGuest, *v1.DoRequest_Start, *v1.DoRequest_Stop, *v1.DoRequest_Migrate, *v1.DoRequest_MoveCopy, *v1.DoRequest_Grow,
 		*v1.DoRequest_Maintain, *v1.DoRequest_Resume, *v1.DoRequest_Leave, *v1.DoRequest_Clear, *v1.DoRequest_RestartDaemon,
 		*v1.DoRequest_Set, *v1.DoRequest_Apart, *v1.DoRequest_Apply, *v1.DoRequest_Place, *v1.DoRequest_Settings, *v1.DoRequest_Mute,

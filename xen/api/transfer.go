@@ -32,16 +32,16 @@ const (
 // Transferer is a Member that runs operations with disk data. As with Do, an error means that it cannot answer at all.
 type Transferer interface {
 	// Download writes a backup. That is complete only if the answer is DONE.
-	Download(ctx context.Context, giver Giver, order *v1.DoRequest, to io.Writer) (*v1.DoResponse, error)
+	Download(ctx context.Context, giver Giver, command *v1.DoRequest, to io.Writer) (*v1.DoResponse, error)
 	// Upload reads a backup.
-	Upload(ctx context.Context, giver Giver, order *v1.DoRequest, from io.Reader) (*v1.DoResponse, error)
+	Upload(ctx context.Context, giver Giver, command *v1.DoRequest, from io.Reader) (*v1.DoResponse, error)
 }
 
 // transfer is one call of a route. As a Writer it is the body of a download.
 type transfer struct {
 	w       http.ResponseWriter
 	giver   Giver
-	order   v1.DoRequest
+	command v1.DoRequest
 	rest    *bufio.Reader // of the request's body
 	started bool          // data has been sent
 }
@@ -65,7 +65,7 @@ func handleTransfers(mux *http.ServeMux, member Transferer) {
 			err := t.begin(r.Context())
 			var response *connect.Response[v1.DoResponse]
 			if err == nil {
-				if refusal := refuseBeyondLimits(&t.order); refusal != nil {
+				if refusal := refuseBeyondLimits(&t.command); refusal != nil {
 					t.end(refusal)
 					return
 				}
@@ -83,12 +83,12 @@ func handleTransfers(mux *http.ServeMux, member Transferer) {
 	}
 	route(downloadPath, func(ctx context.Context, t *transfer) (*v1.DoResponse, error) {
 		_, _ = t.rest.Discard(largest) // the server notices that the client is gone only after the end of its request
-		return member.Download(ctx, t.giver, &t.order, t)
+		return member.Download(ctx, t.giver, &t.command, t)
 	})
 	route(uploadPath, func(ctx context.Context, t *transfer) (*v1.DoResponse, error) {
 		body := &upload{Reader: t.rest, control: http.NewResponseController(t.w)}
 		defer body.once.Do(func() {}) // the response must not be touched after its handler has returned
-		return member.Upload(ctx, t.giver, &t.order, body)
+		return member.Upload(ctx, t.giver, &t.command, body)
 	})
 }
 
@@ -104,7 +104,7 @@ func (t *transfer) begin(ctx context.Context) (err error) {
 	}
 	line, err := t.rest.ReadSlice('\n')
 	if err == nil || errors.Is(err, io.EOF) {
-		err = plain{}.Unmarshal(line, &t.order)
+		err = plain{}.Unmarshal(line, &t.command)
 	}
 	if err != nil {
 		return connect.NewError(connect.CodeInvalidArgument, fmt.Errorf("the body must begin with a DoRequest as one line of JSON: %w", err))

@@ -21,9 +21,9 @@ import (
 type TransferClient interface {
 	// Download calls read with the backup, unless the operation is refused. If the member fails to complete it, its answer is
 	// returned in place of the error that read has met.
-	Download(ctx context.Context, order *v1.DoRequest, read func(io.Reader) error) (*v1.DoResponse, error)
+	Download(ctx context.Context, command *v1.DoRequest, read func(io.Reader) error) (*v1.DoResponse, error)
 	// Upload sends a backup.
-	Upload(ctx context.Context, order *v1.DoRequest, from io.Reader) (*v1.DoResponse, error)
+	Upload(ctx context.Context, command *v1.DoRequest, from io.Reader) (*v1.DoResponse, error)
 }
 
 type client struct {
@@ -31,8 +31,8 @@ type client struct {
 	http *http.Client
 }
 
-func (c client) Download(ctx context.Context, order *v1.DoRequest, read func(io.Reader) error) (*v1.DoResponse, error) {
-	response, err := c.post(ctx, downloadPath, order, http.NoBody)
+func (c client) Download(ctx context.Context, command *v1.DoRequest, read func(io.Reader) error) (*v1.DoResponse, error) {
+	response, err := c.post(ctx, downloadPath, command, http.NoBody)
 	if err != nil {
 		return nil, err
 	}
@@ -51,8 +51,8 @@ func (c client) Download(ctx context.Context, order *v1.DoRequest, read func(io.
 	return answer, nil
 }
 
-func (c client) Upload(ctx context.Context, order *v1.DoRequest, from io.Reader) (*v1.DoResponse, error) {
-	response, err := c.post(ctx, uploadPath, order, from)
+func (c client) Upload(ctx context.Context, command *v1.DoRequest, from io.Reader) (*v1.DoResponse, error) {
+	response, err := c.post(ctx, uploadPath, command, from)
 	if err != nil {
 		return nil, err
 	}
@@ -60,11 +60,11 @@ func (c client) Upload(ctx context.Context, order *v1.DoRequest, from io.Reader)
 	return readAnswer(response)
 }
 
-func (c client) post(ctx context.Context, path string, order *v1.DoRequest, data io.Reader) (*http.Response, error) {
-	if err := checkUTF8(order); err != nil {
+func (c client) post(ctx context.Context, path string, command *v1.DoRequest, data io.Reader) (*http.Response, error) {
+	if err := checkUTF8(command); err != nil {
 		return nil, err
 	}
-	line, err := protojson.Marshal(order) // without the fields that are not set, which an older daemon may not know
+	line, err := protojson.Marshal(command) // without the fields that are not set, which an older daemon may not know
 	if err != nil {
 		return nil, err
 	}

@@ -19,7 +19,7 @@ func TestAdmissionSkipsNoHostSilently(t *testing.T) {
 
 func testAdmissionSkipsNoHostSilently(t *testing.T) {
 	p := daemontest.Start(t)
-	protect := func(r *v1.Protect) *v1.DoResponse { return orderProtect(t, p.A, r) }
+	protect := func(r *v1.Protect) *v1.DoResponse { return submitProtect(t, p.A, r) }
 	p.A.Protect("db", "ha")
 	p.A.Await(allIsWell)
 
@@ -81,19 +81,19 @@ func TestOnlyAVMThatHadSyntheticTimersAtFTKeepsThem(t *testing.T) {
 		configure := func(config string) *v1.DoRequest {
 			return &v1.DoRequest{Order: &v1.DoRequest_Configure{Configure: &v1.Configure{Vm: "db", Config: config}}}
 		}
-		order(t, p.A, &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: &v1.Protect{Vm: "db", Level: "ha", Config: plain, Boot: true}}})
-		order(t, p.A, configure(plain+timers))
-		order(t, p.A, level("ft"))
+		submit(t, p.A, &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: &v1.Protect{Vm: "db", Level: "ha", Config: plain, Boot: true}}})
+		submit(t, p.A, configure(plain+timers))
+		submit(t, p.A, level("ft"))
 		require.Contains(t, do(configure(plain+timers+"vcpus = 2\n")).Text, advice)
-		order(t, p.A, &v1.DoRequest{Order: &v1.DoRequest_Stop{Stop: &v1.AboutVM{Vm: "db"}}})
+		submit(t, p.A, &v1.DoRequest{Order: &v1.DoRequest_Stop{Stop: &v1.AboutVM{Vm: "db"}}})
 		started := do(&v1.DoRequest{Order: &v1.DoRequest_Start{Start: &v1.AboutVM{Vm: "db"}}})
 		require.Contains(t, started.Text, "PREVIOUS configuration", "the timers were pending before the level was raised")
 		require.Contains(t, started.Text, advice)
 
 		require.NoError(t, p.A.Daemon.AppendConfig("db", timers))
 		require.Contains(t, p.A.AwaitToDo("UNFIT_FOR_FT", "db", "").Text, advice)
-		order(t, p.A, configure(plain+timers+"vcpus = 2\n"))
-		order(t, p.A, level("ha"))
+		submit(t, p.A, configure(plain+timers+"vcpus = 2\n"))
+		submit(t, p.A, level("ha"))
 		p.A.Await(allIsWell)
 		require.Contains(t, do(level("ft")).Text, advice)
 

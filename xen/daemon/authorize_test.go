@@ -21,8 +21,8 @@ func testOnlyAdministratorsSupplyConfigurations(t *testing.T) {
 	asOperator := func(vm, level string, boot, dryRun bool) *v1.DoResponse {
 		t.Helper()
 		config := "name = '" + vm + "'\ntype = 'pvh'\nmemory = 1\nkernel = '" + p.A.Image("kernel") + "'\n"
-		order := &v1.DoRequest{DryRun: dryRun, Order: &v1.DoRequest_Protect{Protect: &v1.Protect{Vm: vm, Level: level, Config: config, Boot: boot, ConfigIsDefault: !named}}}
-		answer, err := p.A.Daemon.Operators().Do(t.Context(), api.Giver{Name: "operator", Role: api.Operator}, order)
+		command := &v1.DoRequest{DryRun: dryRun, Order: &v1.DoRequest_Protect{Protect: &v1.Protect{Vm: vm, Level: level, Config: config, Boot: boot, ConfigIsDefault: !named}}}
+		answer, err := p.A.Daemon.Operators().Do(t.Context(), api.Giver{Name: "operator", Role: api.Operator}, command)
 		require.NoError(t, err)
 		return answer
 	}

@@ -137,7 +137,7 @@ func testHostsSendToEachOther(t *testing.T) {
 		answers(t, p, "web")
 	}
 	for _, name := range []string{"db", "web"} {
-		order(t, p.A, &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: &v1.Protect{Vm: name, Level: "restart"}}})
+		submit(t, p.A, &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: &v1.Protect{Vm: name, Level: "restart"}}})
 	}
 	require.Eventually(t, func() bool {
 		return metric(t, p.A, "holdfast_checkpoint_memory_used_bytes")+metric(t, p.B, "holdfast_checkpoint_memory_used_bytes") == 0
@@ -202,7 +202,7 @@ func testThrottledUpgrade(t *testing.T) {
 	guest.RewriteAll()
 	guest.Churn(state.PartPages + 16)
 	p.A.Host.Fail(memory.Balking, always)
-	order(t, p.A, &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: &v1.Protect{Vm: "db", Level: "ft"}}})
+	submit(t, p.A, &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: &v1.Protect{Vm: "db", Level: "ft"}}})
 	for _, m := range []*daemontest.Member{p.A, p.W} {
 		m.Await(func(s *v1.StatusResponse) bool {
 			return s.Vms[0].State == v1.VM_UPGRADING && strings.Contains(s.Vms[0].Note, "throttled")

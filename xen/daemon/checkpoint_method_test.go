@@ -29,14 +29,14 @@ func protectTransparently(t *testing.T, p *daemontest.Pool, a, b memory.Transpar
 	p.B.Host.SetTransparency(b)
 	p.A.Protect("db", "none")
 	setMethod(t, p.A, hypervisor.Transparent)
-	order(t, p.A, &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: &v1.Protect{Vm: "db", Level: "ft"}}})
+	submit(t, p.A, &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: &v1.Protect{Vm: "db", Level: "ft"}}})
 	p.A.Await(func(s *v1.StatusResponse) bool { return vmOf(s, "db").GetCheckpoints() != nil })
 	return p
 }
 
 func setMethod(t *testing.T, m *daemontest.Member, method hypervisor.Method) {
 	t.Helper()
-	order(t, m, &v1.DoRequest{Order: &v1.DoRequest_Set{Set: &v1.Set{Name: "db", CheckpointMethod: new(string(method))}}})
+	submit(t, m, &v1.DoRequest{Order: &v1.DoRequest_Set{Set: &v1.Set{Name: "db", CheckpointMethod: new(string(method))}}})
 }
 
 // awaitMethod waits until some members show db with a method and a reason.
@@ -212,7 +212,7 @@ func TestFailedRestoreIsNeitherRepeatedNorForgotten(t *testing.T) {
 		awaitMethod(hypervisor.Transparent, "", p.B)
 		awaitRedundant(p.B, "db")
 		p.B.Await(oneRedundantVM)
-		order(t, p.B, &v1.DoRequest{Order: &v1.DoRequest_Migrate{Migrate: &v1.Migrate{Vm: "db"}}})
+		submit(t, p.B, &v1.DoRequest{Order: &v1.DoRequest_Migrate{Migrate: &v1.Migrate{Vm: "db"}}})
 		awaitMethod(hypervisor.Cooperative, "its twin on b cannot resume from transparent checkpoints", p.A)
 	})
 }

@@ -71,8 +71,8 @@ func Run(ctx context.Context, cfg Config) error {
 func (d *Daemon) Operators() api.Member { return operators{d.manager, &d.parts} }
 
 // Ask gives the engine an order and waits for its final answer: NoticeDone, or NoticeRefused with its Code.
-func (d *Daemon) Ask(ctx context.Context, order model.Order) (model.Notice, error) {
-	return d.node.Ask(ctx, order)
+func (d *Daemon) Ask(ctx context.Context, command model.Command) (model.Notice, error) {
+	return d.node.Ask(ctx, command)
 }
 
 // Monitor answers monitoring systems, without authentication:

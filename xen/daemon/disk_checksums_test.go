@@ -157,7 +157,7 @@ func TestBadBlocksAreRepaired(t *testing.T) {
 	})
 	daemontest.RunVirtual(t, "in and from the recovery copy", func(t *testing.T) {
 		v := newCheckedVM(t, "ha", 10*time.Second)
-		order(t, v.A, addRecoveryOnC(0))
+		submit(t, v.A, addRecoveryOnC(0))
 		v.A.Await(recoveryIsCurrent)
 		change(t, v.c, 5000)
 		v.awaitEvents(v.C, "bad-blocks c", "blocks-repaired c")

@@ -74,7 +74,7 @@ func TestContradictedBlocksAreSaved(t *testing.T) {
 	for name, rewritten := range map[string]bool{"in a recovery copy": false, "by the stream to a recovery copy": true} {
 		daemontest.RunVirtual(t, name, func(t *testing.T) {
 			v := &cutVM{newCheckedVM(t, "ha", 10*time.Second)}
-			order(t, v.A, addRecoveryOnC(0))
+			submit(t, v.A, addRecoveryOnC(0))
 			v.A.Await(recoveryIsCurrent)
 			v.overwrite(v.c, rottenAt, newerBlock)
 			want := bytes.Clone(newerBlock)
@@ -119,7 +119,7 @@ func TestNothingIsOverwrittenWithoutSpaceToSaveIt(t *testing.T) {
 		requireStored(t, v.b, rottenAt, newerBlock)
 		v.W.AwaitToDo("OUT_OF_SERVICE", "db", "b") // like any copy that has no space
 		free()
-		order(t, v.A, &v1.DoRequest{Order: &v1.DoRequest_Clear{Clear: &v1.Clear{}}})
+		submit(t, v.A, &v1.DoRequest{Order: &v1.DoRequest_Clear{Clear: &v1.Clear{}}})
 		v.settle()
 		v.awaitIntact(v.b)
 		v.requireSavedOn(v.B)

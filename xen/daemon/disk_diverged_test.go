@@ -66,7 +66,7 @@ func TestForcedStartKeepsChecksumsOfDivergedCopy(t *testing.T) {
 		answer, err := daemontest.Client(v.B.Socket).Do(t.Context(), connect.NewRequest(force))
 		require.NoError(t, err)
 		require.Equal(t, v1.DoResponse_ACCEPTED, answer.Msg.State, answer.Msg.Text)
-		order(t, v.B, &v1.DoRequest{Confirm: "a", Order: &v1.DoRequest_DeclareDead{DeclareDead: &v1.AboutMember{Member: "a"}}})
+		submit(t, v.B, &v1.DoRequest{Confirm: "a", Order: &v1.DoRequest_DeclareDead{DeclareDead: &v1.AboutMember{Member: "a"}}})
 		time.Sleep(time.Minute)
 		var rotten atomic.Bool
 		v.A.Devices = rottenMedium{device.System, v.a, &rotten}
@@ -80,7 +80,7 @@ func TestForcedStartKeepsChecksumsOfDivergedCopy(t *testing.T) {
 		rotten.Store(true)
 		force = forceStartOn("a")
 		force.Expect = v.A.Status().Vms[0].Revision
-		order(t, v.A, force)
+		submit(t, v.A, force)
 		require.Equal(t, v.data[checkedBytes-blockBytes:], v.read(checkedBytes-blockBytes))
 		block := make([]byte, blockBytes)
 		err = dialDisk(t, v.A).Read(rottenAt, block)

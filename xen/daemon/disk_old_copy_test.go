@@ -86,12 +86,12 @@ func newReplacedVM(t *testing.T, prepare func(*cutVM)) *cutVM {
 }
 
 func (v *cutVM) stopAndClose() {
-	order(v.t, v.A, &v1.DoRequest{Order: &v1.DoRequest_Stop{Stop: &v1.AboutVM{Vm: "db"}}})
+	submit(v.t, v.A, &v1.DoRequest{Order: &v1.DoRequest_Stop{Stop: &v1.AboutVM{Vm: "db"}}})
 	time.Sleep(time.Minute) // the homes close their copies
 }
 
 func (v *cutVM) start() {
-	order(v.t, v.A, &v1.DoRequest{Order: &v1.DoRequest_Start{Start: &v1.AboutVM{Vm: "db"}}})
+	submit(v.t, v.A, &v1.DoRequest{Order: &v1.DoRequest_Start{Start: &v1.AboutVM{Vm: "db"}}})
 }
 
 func (v *cutVM) awaitOldCopyDeleted() {
@@ -169,7 +169,7 @@ func TestUnreadableOldCopyCanBeGivenUp(t *testing.T) {
 		v.B.PowerOn()
 		v.requireOldCopyKept()
 		discard := &v1.DoRequest_DiscardCopy{DiscardCopy: &v1.DiscardCopy{Vm: "db", On: "b"}}
-		order(t, v.A, &v1.DoRequest{Confirm: "db", Expect: v.A.Status().Vms[0].Revision, Order: discard})
+		submit(t, v.A, &v1.DoRequest{Confirm: "db", Expect: v.A.Status().Vms[0].Revision, Order: discard})
 		v.awaitOldCopyDeleted()
 		v.settle()
 		v.requireNoToDo()
@@ -283,7 +283,7 @@ func TestFormerDeviceRepairsTheCopyThatReplacesIt(t *testing.T) {
 				v.disks["db/xvdb"] = want
 				v.stopAndClose()
 				add := &v1.Configure{Vm: "db", AddDisks: []*v1.NewDisk{{Bytes: checkedBytes}}}
-				order(t, v.A, &v1.DoRequest{Order: &v1.DoRequest_Configure{Configure: add}})
+				submit(t, v.A, &v1.DoRequest{Order: &v1.DoRequest_Configure{Configure: add}})
 				v.start()
 				v.settle()
 				v.write(v.A, "db/xvdb", 0, checkedBytes)

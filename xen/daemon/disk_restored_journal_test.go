@@ -14,7 +14,7 @@ import (
 // to rottenAt.
 func cutWithJournalOnA(t *testing.T) *cutVM {
 	v := newCutVM(t, "ft")
-	order(t, v.A, &v1.DoRequest{Order: &v1.DoRequest_Migrate{Migrate: &v1.Migrate{Vm: "db"}}})
+	submit(t, v.A, &v1.DoRequest{Order: &v1.DoRequest_Migrate{Migrate: &v1.Migrate{Vm: "db"}}})
 	v.W.Await(func(s *v1.StatusResponse) bool { return s.Vms[0].RunsOn == "b" && s.Vms[0].State == v1.VM_REDUNDANT })
 	v.write(v.B, "db", rottenAt, blockBytes)
 	require.NoError(t, dialDisk(t, v.B).Flush())

@@ -123,11 +123,11 @@ func larger(p *daemontest.Pool) (answered func()) {
 	if err := os.Truncate(p.A.Image("db"), size); err != nil {
 		panic(err)
 	}
-	var orders sync.WaitGroup
+	var commands sync.WaitGroup
 	for _, m := range []*daemontest.Member{p.A, p.B} {
-		orders.Go(func() { m.Grow("db", "xvda", size) })
+		commands.Go(func() { m.Grow("db", "xvda", size) })
 	}
-	return orders.Wait
+	return commands.Wait
 }
 
 // pause waits up to so many milliseconds: the moment is what the test is about.

@@ -111,14 +111,14 @@ func TestResyncSavesUnrecordedWrites(t *testing.T) {
 func TestStreamToAFormerHomeSavesUnrecordedWrites(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
 		v := newSettledVM(t)
-		order(t, v.A, addRecoveryOnC(0))
+		submit(t, v.A, addRecoveryOnC(0))
 		v.A.Await(recoveryIsCurrent)
 		require.NoError(t, dialDisk(t, v.A).Write(0, v.data[:blockBytes]))
 		v.cut(v.A, v.B)
 		time.Sleep(10 * time.Second)
-		order(t, v.W, &v1.DoRequest{Confirm: "a", Order: &v1.DoRequest_DeclareDead{DeclareDead: &v1.AboutMember{Member: "a"}}})
+		submit(t, v.W, &v1.DoRequest{Confirm: "a", Order: &v1.DoRequest_DeclareDead{DeclareDead: &v1.AboutMember{Member: "a"}}})
 		v.C.Await(func(s *v1.StatusResponse) bool { return s.Majority })
-		order(t, v.C, &v1.DoRequest{
+		submit(t, v.C, &v1.DoRequest{
 			Confirm: "db", Expect: v.C.Status().Vms[0].Revision, Order: &v1.DoRequest_FailOver{FailOver: &v1.AboutVM{Vm: "db"}},
 		})
 		v.awaitGuestOn(v.C)

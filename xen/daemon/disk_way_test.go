@@ -308,10 +308,10 @@ func testStrayedGuest(t *testing.T) {
 	require.Len(t, ours, 2<<20)
 	require.Equal(t, "second", string(ours[70_000:70_006]))
 
-	for _, order := range []*v1.DoRequest{
+	for _, command := range []*v1.DoRequest{
 		{Order: &v1.DoRequest_Stop{Stop: &v1.AboutVM{Vm: "db"}}}, {Order: &v1.DoRequest_Start{Start: &v1.AboutVM{Vm: "db"}}},
 	} {
-		answer, err := daemontest.Client(p.A.Socket).Do(t.Context(), connect.NewRequest(order))
+		answer, err := daemontest.Client(p.A.Socket).Do(t.Context(), connect.NewRequest(command))
 		require.NoError(t, err)
 		require.Equal(t, v1.DoResponse_DONE, answer.Msg.State, answer.Msg.Text)
 		p.A.Await(func(s *v1.StatusResponse) bool { return redundant(s) || s.Vms[0].State == v1.VM_OFF })

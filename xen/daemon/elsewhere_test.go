@@ -39,8 +39,8 @@ func testCopyGoesWhereItCanRun(t *testing.T) {
 		return len(s.Members) == 4 && !silent && len(s.Vms) == 1 && s.Vms[0].State == v1.VM_REDUNDANT
 	})
 
-	order := &v1.DoRequest{Order: &v1.DoRequest_MoveCopy{MoveCopy: &v1.MoveCopy{Vm: "db", From: "b", To: "c"}}}
-	answer, err := daemontest.Client(p.A.Socket).Do(t.Context(), connect.NewRequest(order))
+	command := &v1.DoRequest{Order: &v1.DoRequest_MoveCopy{MoveCopy: &v1.MoveCopy{Vm: "db", From: "b", To: "c"}}}
+	answer, err := daemontest.Client(p.A.Socket).Do(t.Context(), connect.NewRequest(command))
 	require.NoError(t, err)
 	require.Equal(t, v1.DoResponse_REFUSED, answer.Msg.State)
 	require.Contains(t, answer.Msg.Text, "the processors of a and c are incompatible")
@@ -55,8 +55,8 @@ func testCopyGoesWhereItCanRun(t *testing.T) {
 	}
 	require.False(t, tells(status()))
 	is(p.B, other)
-	order = &v1.DoRequest{DryRun: true, Order: order.Order} // it asks all hosts anew
-	_, err = daemontest.Client(p.A.Socket).Do(t.Context(), connect.NewRequest(order))
+	command = &v1.DoRequest{DryRun: true, Order: command.Order} // it asks all hosts anew
+	_, err = daemontest.Client(p.A.Socket).Do(t.Context(), connect.NewRequest(command))
 	require.NoError(t, err)
 	require.Eventually(t, func() bool { return tells(status()) }, 20*time.Second, 100*time.Millisecond)
 }
@@ -76,14 +76,14 @@ func testPoolMovesCopyWhereItCanRun(t *testing.T) {
 		silent := slices.ContainsFunc(s.Members, func(m *v1.Member) bool { return m.State == v1.Member_SILENT })
 		return len(s.Members) == 5 && !silent && daemontest.FindToDo(s, "VERSIONS_DIFFER", "", "c") != nil
 	})
-	order := func(o *v1.DoRequest) {
+	command := func(o *v1.DoRequest) {
 		answer, err := daemontest.Client(p.A.Socket).Do(t.Context(), connect.NewRequest(o))
 		require.NoError(t, err)
 		require.Equal(t, v1.DoResponse_DONE, answer.Msg.State, answer.Msg.Text)
 	}
 	p.A.Protect("db", "ft")
 	p.A.Await(func(s *v1.StatusResponse) bool { return vmOf(s, "db").State == v1.VM_REDUNDANT })
-	order(&v1.DoRequest{Order: &v1.DoRequest_Leave{Leave: &v1.AboutMember{Member: "b"}}})
+	command(&v1.DoRequest{Order: &v1.DoRequest_Leave{Leave: &v1.AboutMember{Member: "b"}}})
 	p.A.Await(func(s *v1.StatusResponse) bool {
 		return vmOf(s, "db").State == v1.VM_REDUNDANT && vmOf(s, "db").OtherCopy != "b"
 	})

@@ -16,8 +16,8 @@ import (
 	"holdfast/xen/testbed/memory"
 )
 
-// orderProtect gives a protect order as an administrator, and returns the answer.
-func orderProtect(t *testing.T, m *daemontest.Member, p *v1.Protect) *v1.DoResponse {
+// submitProtect gives a protect order as an administrator, and returns the answer.
+func submitProtect(t *testing.T, m *daemontest.Member, p *v1.Protect) *v1.DoResponse {
 	t.Helper()
 	answer, err := daemontest.Client(m.Socket).Do(t.Context(), connect.NewRequest(&v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: p}}))
 	require.NoError(t, err)
@@ -43,7 +43,7 @@ func testOrdinaryConfigurationsAreAccepted(t *testing.T) {
 		image := p.A.Image(name)
 		require.NoError(t, os.WriteFile(image, make([]byte, 1<<20), 0o600))
 		config := "name = '" + name + "'; type = 'hvm'; memory = 1; vif = [ 'bridge=lan,vifname=web0' ]\ndisk = [ " + strings.Replace(c.disks, "IMAGE", image, 1) + " ]\n"
-		answer := orderProtect(t, p.A, &v1.Protect{Vm: name, Level: "ha", Config: config, Boot: true})
+		answer := submitProtect(t, p.A, &v1.Protect{Vm: name, Level: "ha", Config: config, Boot: true})
 		require.Equal(t, v1.DoResponse_DONE, answer.State, answer.Text)
 		p.A.Await(func(*v1.StatusResponse) bool { return p.A.Host.Config(name) != "" })
 
@@ -71,7 +71,7 @@ func testUnsupportedGuestsAreRefused(t *testing.T) {
 	refused := func(name, settings, want string) {
 		t.Helper()
 		config := "name = '" + name + "'; type = 'pvh'; memory = 512\n" + settings
-		answer := orderProtect(t, p.A, &v1.Protect{Vm: name, Level: "ft", Config: config, Boot: true})
+		answer := submitProtect(t, p.A, &v1.Protect{Vm: name, Level: "ft", Config: config, Boot: true})
 		require.Equal(t, v1.DoResponse_REFUSED, answer.State, answer.Text)
 		require.Contains(t, answer.Text, want)
 	}
@@ -105,9 +105,9 @@ func testLeftoverFileBlocksNoChangeOfLevel(t *testing.T) {
 	p.A.Protect("db", "ha")
 	p.A.Await(allIsWell)
 	order := &v1.Protect{Vm: "db", Level: "ha", Config: "name = 'db'; type = 'pvh'; memory = 2", ConfigIsDefault: true}
-	require.Equal(t, v1.DoResponse_REFUSED, orderProtect(t, p.A, order).State, "the file is all that such an order can be about")
+	require.Equal(t, v1.DoResponse_REFUSED, submitProtect(t, p.A, order).State, "the file is all that such an order can be about")
 	order.Level = "restart"
-	answer := orderProtect(t, p.A, order)
+	answer := submitProtect(t, p.A, order)
 	require.Equal(t, v1.DoResponse_DONE, answer.State, answer.Text)
 	require.Contains(t, answer.Warning, "the file differs in memory")
 }

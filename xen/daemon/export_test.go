@@ -64,7 +64,7 @@ func (d *Daemon) StoredDefinition(name string) (text []byte, err error) {
 // DropDiskProperties rewrites the definition of a VM with one disk as an earlier release would have stored it.
 func (d *Daemon) DropDiskProperties(name string) error {
 	n := d.node
-	return n.Rewrite(n.Context(), func() (model.Order, error) {
+	return n.Rewrite(n.Context(), func() (model.Command, error) {
 		id := n.FindVM(name)
 		definition, _ := n.Definition(id)
 		definition.Disks.Properties = hypervisor.DiskProperties{}
@@ -75,7 +75,7 @@ func (d *Daemon) DropDiskProperties(name string) error {
 // AppendConfig adds lines to the stored configuration of a VM, without the checks of this release.
 func (d *Daemon) AppendConfig(name, lines string) error {
 	n := d.node
-	return n.Rewrite(n.Context(), func() (model.Order, error) {
+	return n.Rewrite(n.Context(), func() (model.Command, error) {
 		id := n.FindVM(name)
 		definition, _ := n.Definition(id)
 		definition.Config += lines

@@ -13,7 +13,7 @@ import (
 	"holdfast/xen/testbed/memory"
 )
 
-func order(t *testing.T, at *daemontest.Member, r *v1.DoRequest) {
+func submit(t *testing.T, at *daemontest.Member, r *v1.DoRequest) {
 	t.Helper()
 	answer, err := daemontest.Client(at.Socket).Do(t.Context(), connect.NewRequest(r))
 	require.NoError(t, err)
@@ -23,7 +23,7 @@ func order(t *testing.T, at *daemontest.Member, r *v1.DoRequest) {
 // stop switches a VM off and waits until its guest has ended.
 func stop(t *testing.T, at *daemontest.Member, name string) {
 	t.Helper()
-	order(t, at, &v1.DoRequest{Order: &v1.DoRequest_Stop{Stop: &v1.AboutVM{Vm: name}}})
+	submit(t, at, &v1.DoRequest{Order: &v1.DoRequest_Stop{Stop: &v1.AboutVM{Vm: name}}})
 	at.Await(func(s *v1.StatusResponse) bool { return vmOf(s, name).State == v1.VM_OFF && !vmOf(s, name).Ending })
 }
 
@@ -32,7 +32,7 @@ func forget(t *testing.T, at *daemontest.Member, name string) {
 	t.Helper()
 	var seen string
 	at.Await(func(s *v1.StatusResponse) bool { seen = vmOf(s, name).Revision; return s.Majority })
-	order(t, at, &v1.DoRequest{Order: &v1.DoRequest_Forget{Forget: &v1.AboutVM{Vm: name}}, Confirm: name, Expect: seen})
+	submit(t, at, &v1.DoRequest{Order: &v1.DoRequest_Forget{Forget: &v1.AboutVM{Vm: name}}, Confirm: name, Expect: seen})
 }
 
 func vmOf(s *v1.StatusResponse, name string) *v1.VM {
@@ -54,7 +54,7 @@ func testForgottenGuestIsLeftAlone(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.Protect("db", "ha")
 	p.A.Await(func(s *v1.StatusResponse) bool { return vmOf(s, "db").State == v1.VM_REDUNDANT })
-	order(t, p.A, &v1.DoRequest{Order: &v1.DoRequest_Migrate{Migrate: &v1.Migrate{Vm: "db"}}})
+	submit(t, p.A, &v1.DoRequest{Order: &v1.DoRequest_Migrate{Migrate: &v1.Migrate{Vm: "db"}}})
 	p.B.Await(func(s *v1.StatusResponse) bool { return vmOf(s, "db").State == v1.VM_REDUNDANT })
 	stop(t, p.B, "db")
 	forget(t, p.B, "db")
@@ -111,7 +111,7 @@ func testForgottenInTheMidstOfItsShutdown(t *testing.T) {
 	p.A.ProtectDisk("db", "ha", 1<<20)
 	p.A.Await(func(s *v1.StatusResponse) bool { return vmOf(s, "db").State == v1.VM_REDUNDANT })
 	p.A.Host.Fail(memory.Ending, 1)
-	order(t, p.A, &v1.DoRequest{Order: &v1.DoRequest_Stop{Stop: &v1.AboutVM{Vm: "db"}}})
+	submit(t, p.A, &v1.DoRequest{Order: &v1.DoRequest_Stop{Stop: &v1.AboutVM{Vm: "db"}}})
 	require.Eventually(t, func() bool { return p.A.Host.Failing(memory.Ending) == 0 }, 20*time.Second, time.Millisecond)
 	guest, err := p.A.Host.Find("db")
 	require.NoError(t, err)
@@ -146,7 +146,7 @@ func TestNewVMDoesNotInheritAnAlarm(t *testing.T) {
 
 		require.NoError(t, p.A.Host.Start("web"))
 		web := &v1.Protect{Vm: "web", Level: "none", Second: "b", Config: "name = 'web'\ntype = 'pvh'\nmemory = 1\n"}
-		order(t, p.A, &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: web}})
+		submit(t, p.A, &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: web}})
 		time.Sleep(10 * time.Second)
 		require.Len(t, eventsOfKind(t, p.A, "unmanaged-domain"), 1)
 	})

@@ -38,9 +38,9 @@ func testDisksGrow(t *testing.T) {
 	}
 
 	for _, refused := range []struct {
-		by    *daemontest.Member
-		order *v1.Grow
-		want  string
+		by      *daemontest.Member
+		command *v1.Grow
+		want    string
 	}{
 		{p.A, &v1.Grow{}, "of db has grown by 64 KiB"},
 		{p.B, &v1.Grow{}, "db is on a. Run this command there"},
@@ -48,7 +48,7 @@ func testDisksGrow(t *testing.T) {
 		{p.A, &v1.Grow{Disk: "xvdb", Bytes: 1 << 19}, "cannot shrink"},
 		{p.A, &v1.Grow{Disk: "xvdb", Bytes: 1 << 30}, "it has 1048576 bytes of 1073741824"},
 	} {
-		answer := grow(refused.by, refused.order)
+		answer := grow(refused.by, refused.command)
 		require.Equal(t, v1.DoResponse_REFUSED, answer.State)
 		require.Contains(t, answer.Text, refused.want)
 	}

@@ -81,8 +81,8 @@ func testRefusedGuestGoesOn(t *testing.T) {
 	require.NoError(t, p.A.Host.Start("db"))
 	p.A.Host.Fail(memory.Plugging, 1)
 	protect := func() v1.DoResponse_State {
-		order := &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: &v1.Protect{Vm: "db", Level: "ft", Config: "name = 'db'\nmemory = 1\n"}}}
-		answer, err := daemontest.Client(p.A.Socket).Do(t.Context(), connect.NewRequest(order))
+		command := &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: &v1.Protect{Vm: "db", Level: "ft", Config: "name = 'db'\nmemory = 1\n"}}}
+		answer, err := daemontest.Client(p.A.Socket).Do(t.Context(), connect.NewRequest(command))
 		require.NoError(t, err)
 		return answer.Msg.State
 	}

@@ -99,7 +99,7 @@ func testJoinManyVMs(t *testing.T) {
 		m.Start()
 	}
 	for vm := range model.VMID(80) {
-		answer, err := p.A.Daemon.Ask(t.Context(), model.Order{Kind: model.OrderDocument, VM: 1000 + vm, Number: 9, Data: strings.Repeat("x", model.MaxDocument)})
+		answer, err := p.A.Daemon.Ask(t.Context(), model.Command{Kind: model.CommandDocument, VM: 1000 + vm, Number: 9, Data: strings.Repeat("x", model.MaxDocument)})
 		require.NoError(t, err)
 		require.Equal(t, model.NoticeDone, answer.Kind, answer.Detail)
 	}

@@ -26,7 +26,7 @@ func awaitOn(p *daemontest.Pool, host string) {
 }
 
 func moveBy(t *testing.T, p *daemontest.Pool, how model.Move) model.Code {
-	answer, err := p.W.Daemon.Ask(t.Context(), model.Order{Kind: model.OrderMigrate, VM: 1, Move: how})
+	answer, err := p.W.Daemon.Ask(t.Context(), model.Command{Kind: model.CommandMigrate, VM: 1, Move: how})
 	require.NoError(t, err)
 	return answer.Code
 }
@@ -70,7 +70,7 @@ func testShutdownForMoveSurvivesRestart(t *testing.T) {
 	p.A.Host.Fail(memory.Ending, 1)
 	asked := p.A.Daemon
 	go func() {
-		_, _ = asked.Ask(t.Context(), model.Order{Kind: model.OrderMigrate, VM: 1, Move: model.MoveShutdown})
+		_, _ = asked.Ask(t.Context(), model.Command{Kind: model.CommandMigrate, VM: 1, Move: model.MoveShutdown})
 	}()
 	require.Eventually(t, func() bool { return p.A.Host.Failing(memory.Ending) == 0 }, 20*time.Second, 10*time.Millisecond)
 	p.A.Stop()

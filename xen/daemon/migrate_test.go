@@ -18,14 +18,14 @@ func testMovedAlready(t *testing.T) {
 	p.A.Protect("db", "ft")
 	p.W.Await(func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Vms) == 1 })
 	move := &v1.DoRequest{Order: &v1.DoRequest_Migrate{Migrate: &v1.Migrate{Vm: "db"}}}
-	order(t, p.W, move)
+	submit(t, p.W, move)
 	p.W.Await(func(s *v1.StatusResponse) bool { return s.Redundant })
-	late, err := p.W.Daemon.Ask(t.Context(), model.Order{Kind: model.OrderMigrate, VM: 1, Node: 2})
+	late, err := p.W.Daemon.Ask(t.Context(), model.Command{Kind: model.CommandMigrate, VM: 1, Node: 2})
 	require.NoError(t, err)
 	require.Equal(t, model.CodeNotHere, late.Code)
 	require.Equal(t, "b", p.W.Status().Vms[0].RunsOn)
-	order(t, p.W, &v1.DoRequest{Order: &v1.DoRequest_Migrate{Migrate: &v1.Migrate{Vm: "db", To: "b"}}})
+	submit(t, p.W, &v1.DoRequest{Order: &v1.DoRequest_Migrate{Migrate: &v1.Migrate{Vm: "db", To: "b"}}})
 	require.Equal(t, "b", p.W.Status().Vms[0].RunsOn, "it is there already")
-	order(t, p.W, move)
+	submit(t, p.W, move)
 	require.Equal(t, "a", p.W.Status().Vms[0].RunsOn)
 }

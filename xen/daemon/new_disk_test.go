@@ -52,7 +52,7 @@ func replaceDiskForCopies(t *testing.T, primary string) {
 		require.NoError(t, c.Flush())
 	}
 	awaitRedundant()
-	order(t, p.W, &v1.DoRequest{Order: &v1.DoRequest_Migrate{Migrate: &v1.Migrate{Vm: "db", To: primary}}})
+	submit(t, p.W, &v1.DoRequest{Order: &v1.DoRequest_Migrate{Migrate: &v1.Migrate{Vm: "db", To: primary}}})
 	awaitRedundant()
 	write(1)
 

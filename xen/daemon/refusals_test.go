@@ -66,8 +66,8 @@ func testCloneIsRefused(t *testing.T) {
 			return strings.HasPrefix(s.Summary, "This machine is a clone of b, which is running at 127.0.0.1.")
 		})
 		require.NotContains(t, strings.Join(clone.Status().ToDo, "\n"), "declare-dead")
-		order := &v1.DoRequest{Confirm: "a", Order: &v1.DoRequest_DeclareDead{DeclareDead: &v1.AboutMember{Member: "a"}}}
-		answer, err := daemontest.Client(clone.Socket).Do(t.Context(), connect.NewRequest(order))
+		command := &v1.DoRequest{Confirm: "a", Order: &v1.DoRequest_DeclareDead{DeclareDead: &v1.AboutMember{Member: "a"}}}
+		answer, err := daemontest.Client(clone.Socket).Do(t.Context(), connect.NewRequest(command))
 		require.NoError(t, err)
 		require.Equal(t, "NO_MEMBER", answer.Msg.Code, answer.Msg.Text)
 		require.Empty(t, clone.Host.Config("db"), "the clone has made a domain")

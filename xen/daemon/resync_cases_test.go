@@ -50,8 +50,8 @@ func (v *resyncedVM) growTo(size int) {
 // shutDownSecondary takes b away as for a planned reboot. That trims its marks, so the next resync can copy single blocks.
 func (v *resyncedVM) shutDownSecondary() {
 	b := &v1.AboutMember{Member: "b"}
-	order(v.T, v.p.B, &v1.DoRequest{Order: &v1.DoRequest_Maintain{Maintain: b}, UntilBoot: true})
-	order(v.T, v.p.B, &v1.DoRequest{Order: &v1.DoRequest_DropTwins{DropTwins: b}})
+	submit(v.T, v.p.B, &v1.DoRequest{Order: &v1.DoRequest_Maintain{Maintain: b}, UntilBoot: true})
+	submit(v.T, v.p.B, &v1.DoRequest{Order: &v1.DoRequest_DropTwins{DropTwins: b}})
 	v.p.B.PowerOff()
 	v.p.B.Boot = "second"
 	v.extents.Store(0)

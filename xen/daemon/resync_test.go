@@ -90,8 +90,8 @@ func TestResyncCopiesOnlyWhatDiffers(t *testing.T) {
 	for name, test := range map[string]func(v *resyncedVM, level string){
 		"planned reboot of the secondary": func(v *resyncedVM, _ string) {
 			b := &v1.AboutMember{Member: "b"}
-			order(v.T, v.p.B, &v1.DoRequest{Order: &v1.DoRequest_Maintain{Maintain: b}, UntilBoot: true})
-			order(v.T, v.p.B, &v1.DoRequest{Order: &v1.DoRequest_DropTwins{DropTwins: b}})
+			submit(v.T, v.p.B, &v1.DoRequest{Order: &v1.DoRequest_Maintain{Maintain: b}, UntilBoot: true})
+			submit(v.T, v.p.B, &v1.DoRequest{Order: &v1.DoRequest_DropTwins{DropTwins: b}})
 			v.p.B.PowerOff()
 			v.writeTo(2, 3, 4)
 			v.p.B.Boot = "second"
@@ -131,16 +131,16 @@ func TestResyncCopiesOnlyWhatDiffers(t *testing.T) {
 		},
 		"stop and start": func(v *resyncedVM, _ string) {
 			stop(v.T, v.p.A, "db")
-			order(v.T, v.p.A, &v1.DoRequest{Order: &v1.DoRequest_Start{Start: db}})
+			submit(v.T, v.p.A, &v1.DoRequest{Order: &v1.DoRequest_Start{Start: db}})
 			v.requireResynced(0, 0)
 		},
 		"migration": func(v *resyncedVM, _ string) {
-			order(v.T, v.p.A, &v1.DoRequest{Order: &v1.DoRequest_Migrate{Migrate: &v1.Migrate{Vm: "db", Method: v1.Migration_LIVE}}})
+			submit(v.T, v.p.A, &v1.DoRequest{Order: &v1.DoRequest_Migrate{Migrate: &v1.Migrate{Vm: "db", Method: v1.Migration_LIVE}}})
 			v.requireResynced(0, 0)
 		},
 		"change of level": func(v *resyncedVM, level string) {
 			for _, next := range []string{"none", "restart", "ft", "ha"} {
-				order(v.T, v.p.A, &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: &v1.Protect{Vm: "db", Level: next}}})
+				submit(v.T, v.p.A, &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: &v1.Protect{Vm: "db", Level: next}}})
 				time.Sleep(5 * time.Second)
 			}
 			v.requireResynced(0, 0)
@@ -177,7 +177,7 @@ func testResyncsTakeTurns(t *testing.T) {
 	for _, vm := range vms {
 		p.A.ProtectDisk(vm.name, vm.level, int64(vm.missed))
 	}
-	order(t, p.A, &v1.DoRequest{Order: &v1.DoRequest_Set{Set: &v1.Set{Name: "second", Policy: map[string]string{"start-order": "1"}}}})
+	submit(t, p.A, &v1.DoRequest{Order: &v1.DoRequest_Set{Set: &v1.Set{Name: "second", Policy: map[string]string{"start-order": "1"}}}})
 	p.A.Await(func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Vms) == len(vms) })
 	p.B.PowerOff()
 	for _, vm := range vms {
@@ -215,7 +215,7 @@ func testMoveCopyAfter(t *testing.T) {
 	p.Join("c")
 	p.A.Await(func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Members) == 4 })
 	set := func(wait string) {
-		order(t, p.A, &v1.DoRequest{Order: &v1.DoRequest_Settings{Settings: &v1.PoolSettings{Values: map[string]string{"move-copy-after": wait}}}})
+		submit(t, p.A, &v1.DoRequest{Order: &v1.DoRequest_Settings{Settings: &v1.PoolSettings{Values: map[string]string{"move-copy-after": wait}}}})
 	}
 	set("1h")
 	p.B.PowerOff()

@@ -21,8 +21,8 @@ func TestNoVMOnSharedStorageStarts(t *testing.T) {
 
 func testNoVMOnSharedStorageStarts(t *testing.T) {
 	p := daemontest.Start(t)
-	answer, err := p.A.Daemon.Ask(t.Context(), model.Order{
-		Kind: model.OrderCreate, VM: 7, Level: model.LevelRestart, Shared: true, Node: 1, Homes: model.Nodes(1, 2),
+	answer, err := p.A.Daemon.Ask(t.Context(), model.Command{
+		Kind: model.CommandCreate, VM: 7, Level: model.LevelRestart, Shared: true, Node: 1, Homes: model.Nodes(1, 2),
 		Number: 1, Data: `{"name": "db", "config": "name = 'db'"}`,
 	})
 	require.NoError(t, err)

@@ -83,7 +83,7 @@ func TestRecoveryCopyThereAndBack(t *testing.T) { daemontest.Virtual(t, testReco
 func testRecoveryCopyThereAndBack(t *testing.T) {
 	v := newShippedVM(t, 8<<20+512, 70_144)
 	v.write(v.A, "db", 0, 4<<20)
-	order(t, v.A, addRecoveryOnC(0))
+	submit(t, v.A, addRecoveryOnC(0))
 	v.A.Await(recoveryIsCurrent)
 	v.write(v.A, "db", 8<<20-1024, 1536)
 	v.write(v.A, "db/xvdb", 512, 69_632)
@@ -95,9 +95,9 @@ func testRecoveryCopyThereAndBack(t *testing.T) {
 	v.A.PowerOff()
 	v.B.PowerOff()
 	time.Sleep(10 * time.Second)
-	order(t, v.W, &v1.DoRequest{Confirm: "a", Order: &v1.DoRequest_DeclareDead{DeclareDead: &v1.AboutMember{Member: "a"}}})
+	submit(t, v.W, &v1.DoRequest{Confirm: "a", Order: &v1.DoRequest_DeclareDead{DeclareDead: &v1.AboutMember{Member: "a"}}})
 	v.C.Await(func(s *v1.StatusResponse) bool { return s.Majority })
-	order(t, v.C, &v1.DoRequest{
+	submit(t, v.C, &v1.DoRequest{
 		Confirm: "db", Expect: v.C.Status().Vms[0].Revision, Order: &v1.DoRequest_FailOver{FailOver: &v1.AboutVM{Vm: "db"}},
 	})
 	v.awaitGuestOn(v.C)
@@ -109,7 +109,7 @@ func testRecoveryCopyThereAndBack(t *testing.T) {
 	v.C.Await(recoveryIsCurrent)
 	assert.Less(t, v.C.Daemon.Shipped("db").Wire, uint64(200<<10), "the way back carries only what differs")
 	v.write(v.C, "db/xvdb", 0, 1024)
-	order(t, v.C, &v1.DoRequest{WithinSeconds: 60, Order: &v1.DoRequest_FailBack{FailBack: &v1.AboutVM{Vm: "db"}}})
+	submit(t, v.C, &v1.DoRequest{WithinSeconds: 60, Order: &v1.DoRequest_FailBack{FailBack: &v1.AboutVM{Vm: "db"}}})
 	v.awaitGuestOn(v.A)
 	v.requireDisks(v.A)
 }
@@ -120,7 +120,7 @@ func testFirstRecoveryCopyResumes(t *testing.T) {
 	const size = 4 << 20
 	v := newShippedVM(t, size)
 	v.write(v.A, "db", 0, size)
-	order(t, v.A, addRecoveryOnC(8*size/16))
+	submit(t, v.A, addRecoveryOnC(8*size/16))
 	time.Sleep(8 * time.Second)
 	assert.InDelta(t, size/2, v.A.Daemon.Shipped("db").Wire, size/8, "the bandwidth is limited")
 	v.C.Stop()
@@ -136,7 +136,7 @@ func TestGuestOutrunsItsRecoveryCopy(t *testing.T) {
 
 func testGuestOutrunsItsRecoveryCopy(t *testing.T) {
 	v := newShippedVM(t, 2<<20)
-	order(t, v.A, addRecoveryOnC(64_000))
+	submit(t, v.A, addRecoveryOnC(64_000))
 	v.A.Await(recoveryIsCurrent)
 	began := time.Now()
 	for range 64 {
@@ -147,7 +147,7 @@ func testGuestOutrunsItsRecoveryCopy(t *testing.T) {
 	assert.LessOrEqual(t, v.A.Daemon.Shipped("db").Kept, int64(65<<20))
 	assert.Len(t, eventsOfKind(t, v.A, "overflow"), 1, "the last write is not kept")
 
-	order(t, v.A, addRecoveryOnC(0))
+	submit(t, v.A, addRecoveryOnC(0))
 	v.A.Await(recoveryIsCurrent)
 	time.Sleep(time.Second) // the point is acknowledged before it is applied
 	assert.Zero(t, v.A.Daemon.Shipped("db").Kept)
@@ -157,14 +157,14 @@ func testGuestOutrunsItsRecoveryCopy(t *testing.T) {
 func TestStoppedVMKeepsNothingOnceItsRecoveryCopyIsCurrent(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
 		v := newShippedVM(t, 2<<20)
-		order(t, v.A, addRecoveryOnC(64_000))
+		submit(t, v.A, addRecoveryOnC(64_000))
 		v.A.Await(recoveryIsCurrent)
 		v.write(v.A, "db", 0, 2<<20)
-		order(t, v.A, &v1.DoRequest{Order: &v1.DoRequest_Stop{Stop: &v1.AboutVM{Vm: "db"}}})
+		submit(t, v.A, &v1.DoRequest{Order: &v1.DoRequest_Stop{Stop: &v1.AboutVM{Vm: "db"}}})
 		time.Sleep(5 * time.Second) // virtual; the link needs minutes
 		assert.NotZero(t, v.A.Daemon.Shipped("db").Kept)
 
-		order(t, v.A, addRecoveryOnC(0))
+		submit(t, v.A, addRecoveryOnC(0))
 		time.Sleep(10 * time.Second)
 		assert.Zero(t, v.A.Daemon.Shipped("db").Kept)
 		assert.True(t, equals(t, filepath.Join(v.C.Copies("db"), "data"), v.disks["db"]))
@@ -178,7 +178,7 @@ func TestRecoveryTestLeavesNothing(t *testing.T) {
 func testRecoveryTestLeavesNothing(t *testing.T) {
 	v := newShippedVM(t, 1<<20)
 	v.write(v.A, "db", 0, 8192)
-	order(t, v.A, addRecoveryOnC(0))
+	submit(t, v.A, addRecoveryOnC(0))
 	v.A.Await(recoveryIsCurrent)
 	begin := func() <-chan v1.DoResponse_State {
 		result := make(chan v1.DoResponse_State, 1)
@@ -214,7 +214,7 @@ func testRecoveryTestLeavesNothing(t *testing.T) {
 	time.Sleep(time.Second)
 	assert.Nil(t, v.C.Host.Guest("db"))
 
-	order(t, v.A, &v1.DoRequest{Order: &v1.DoRequest_RemoveRecovery{RemoveRecovery: &v1.AboutVM{Vm: "db"}}})
+	submit(t, v.A, &v1.DoRequest{Order: &v1.DoRequest_RemoveRecovery{RemoveRecovery: &v1.AboutVM{Vm: "db"}}})
 	time.Sleep(5 * time.Second)
 	assert.NoDirExists(t, v.C.Copies("db"))
 }

@@ -64,9 +64,9 @@ func testTakingInDoesNotBlockTheLoop(t *testing.T) {
 
 	protect := func() <-chan *v1.DoResponse {
 		answer := make(chan *v1.DoResponse, 1)
-		order := &v1.Protect{Vm: "db", Level: "ha", Config: "name = 'db'\ndisk = [ '" + p.A.Image("db") + ",raw,xvda,rw' ]"}
+		command := &v1.Protect{Vm: "db", Level: "ha", Config: "name = 'db'\ndisk = [ '" + p.A.Image("db") + ",raw,xvda,rw' ]"}
 		go func() {
-			r, err := daemontest.Client(p.A.Socket).Do(t.Context(), connect.NewRequest(&v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: order}, WithinSeconds: 45}))
+			r, err := daemontest.Client(p.A.Socket).Do(t.Context(), connect.NewRequest(&v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: command}, WithinSeconds: 45}))
 			if err != nil {
 				r = connect.NewResponse(&v1.DoResponse{Text: err.Error()})
 			}

@@ -29,7 +29,7 @@ func balloonedGuest(t *testing.T) (*daemontest.Pool, *memory.Domain) {
 
 // raiseToFT returns the twin of db once it has taken a checkpoint.
 func raiseToFT(t *testing.T, p *daemontest.Pool) *memory.Domain {
-	order(t, p.A, &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: &v1.Protect{Vm: "db", Level: "ft"}}})
+	submit(t, p.A, &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: &v1.Protect{Vm: "db", Level: "ft"}}})
 	p.A.Await(func(s *v1.StatusResponse) bool { return oneRedundantVM(s) && s.Vms[0].Level == "ft" })
 	return p.B.Host.Guest("db")
 }

@@ -28,7 +28,7 @@ machine, adding its own --a1 and --a2. That needs neither quorum nor a running d
 
 // renumbering is the command address. Unlike the others it works on this machine's files, because a daemon cannot start without its addresses.
 type renumbering struct {
-	ordering
+	submission
 	config, state string
 	given         member.Network
 	undo, force   bool
@@ -38,7 +38,7 @@ type renumbering struct {
 }
 
 func addressCommand(t Terminal) *cobra.Command {
-	r := renumbering{ordering: ordering{asking: asking{Terminal: t}}}
+	r := renumbering{submission: submission{asking: asking{Terminal: t}}}
 	cmd := &cobra.Command{
 		Use: "address [NAME=IP...]", Short: "Show or change the addresses of members", Long: addressHelp,
 		Example: "  holdfast address --management 10.0.0.21\n  holdfast address a=10.2.0.11 b=10.2.0.12 w=10.2.0.13 --a1 10.3.1.1 --a2 10.3.2.1",

@@ -133,7 +133,7 @@ func dateAndTime(t *timestamppb.Timestamp) string {
 }
 
 func muteCommand(t Terminal) *cobra.Command {
-	o := ordering{asking: asking{Terminal: t}}
+	o := submission{asking: asking{Terminal: t}}
 	var length time.Duration
 	var reason string
 	cmd := &cobra.Command{
@@ -156,7 +156,7 @@ when the mute ends is reported then. Muting a host does not hide that a VM is do
 }
 
 func unmuteCommand(t Terminal) *cobra.Command {
-	o := ordering{asking: asking{Terminal: t}}
+	o := submission{asking: asking{Terminal: t}}
 	cmd := &cobra.Command{
 		Use: "unmute [NAME]", Short: "End a mute", Long: "Ends the mute of a VM or a member, or without a name, that of the whole pool.",
 		Args: cobra.MaximumNArgs(1),
@@ -166,13 +166,13 @@ func unmuteCommand(t Terminal) *cobra.Command {
 	return cmd
 }
 
-func (o *ordering) mute(ctx context.Context, args []string, m *v1.Mute) error {
+func (o *submission) mute(ctx context.Context, args []string, m *v1.Mute) error {
 	if len(args) > 0 {
 		if m.Name = args[0]; m.Name == "" { // an unset variable in a script must not silence the pool
 			return errors.New("the name is empty; leave it out to mean the whole pool")
 		}
 	}
-	return o.order(ctx, &v1.DoRequest{Order: &v1.DoRequest_Mute{Mute: m}})
+	return o.submit(ctx, &v1.DoRequest{Order: &v1.DoRequest_Mute{Mute: m}})
 }
 
 func describeMute(m *v1.Muted) string {

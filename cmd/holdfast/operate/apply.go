@@ -13,7 +13,7 @@ import (
 )
 
 func applyCommand(t Terminal) *cobra.Command {
-	o := ordering{asking: asking{Terminal: t}}
+	o := submission{asking: asking{Terminal: t}}
 	cmd := &cobra.Command{
 		Use: "apply FILE", Short: "Replace the policies with those of a file",
 		Long: `Makes the pool's policies equal to a TOML file: what the file does not state is removed. VMs get the levels of their groups.
@@ -53,7 +53,7 @@ func readPolicies(name string) (string, error) {
 }
 
 // apply shows the plan of a file, and then has exactly that plan carried out.
-func (o *ordering) apply(ctx context.Context, file *v1.Apply) error {
+func (o *submission) apply(ctx context.Context, file *v1.Apply) error {
 	r := &v1.DoRequest{Order: &v1.DoRequest_Apply{Apply: file}}
 	if o.json || o.dryRun {
 		return o.changePolicies(ctx, r)
@@ -81,7 +81,7 @@ func (o *ordering) apply(ctx context.Context, file *v1.Apply) error {
 }
 
 // agrees reads the answer to a question. Ctrl-C means no.
-func (o *ordering) agrees(ctx context.Context) bool {
+func (o *submission) agrees(ctx context.Context) bool {
 	word, _ := o.readLine(ctx) // no answer means no
 	return strings.EqualFold(word, "y") || strings.EqualFold(word, "yes")
 }
@@ -93,7 +93,7 @@ func (a *asking) printPlan(plan *v1.PolicyPlan) {
 }
 
 // changePolicies is like order, and also prints the plan of a dry run.
-func (o *ordering) changePolicies(ctx context.Context, r *v1.DoRequest) error {
+func (o *submission) changePolicies(ctx context.Context, r *v1.DoRequest) error {
 	ctx, cancel := o.limited(ctx)
 	defer cancel()
 	answer, err := o.give(ctx, r)

@@ -15,7 +15,7 @@ import (
 )
 
 func backupCommand(t Terminal) *cobra.Command {
-	o := ordering{asking: asking{Terminal: t}}
+	o := submission{asking: asking{Terminal: t}}
 	spillLimit, force, store := "", false, &v1.StoreBackup{}
 	cmd := &cobra.Command{
 		Use: "backup VM FILE|-", Short: "Write an image of a VM's disks and its configuration",
@@ -37,7 +37,7 @@ For regular backups, give the VM a schedule: holdfast set VM backup-to=DESTINATI
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if store.Destination != "" {
 				store.Vm = args[0]
-				return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_StoreBackup{StoreBackup: store}})
+				return o.submit(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_StoreBackup{StoreBackup: store}})
 			}
 			backup := &v1.Backup{Vm: args[0]}
 			if spillLimit != "" {
@@ -59,7 +59,7 @@ For regular backups, give the VM a schedule: holdfast set VM backup-to=DESTINATI
 	return cmd
 }
 
-func (o *ordering) backUp(ctx context.Context, r *v1.DoRequest, path string) (err error) {
+func (o *submission) backUp(ctx context.Context, r *v1.DoRequest, path string) (err error) {
 	if path == "" {
 		return errors.New("the name of the backup's file is empty")
 	}
@@ -70,7 +70,7 @@ func (o *ordering) backUp(ctx context.Context, r *v1.DoRequest, path string) (er
 		if err := checkDestination(path, replaceable); err != nil {
 			return unwritable(err)
 		}
-		return o.order(ctx, r)
+		return o.submit(ctx, r)
 	}
 	var file *backupFile
 	to := terminal.Raw(o.Out)
@@ -113,7 +113,7 @@ func (o *ordering) backUp(ctx context.Context, r *v1.DoRequest, path string) (er
 }
 
 // presentConfig returns the configuration of a VM.
-func (o *ordering) presentConfig(ctx context.Context, vm string) (string, error) {
+func (o *submission) presentConfig(ctx context.Context, vm string) (string, error) {
 	answer, err := o.send(ctx, &v1.DoRequest{Order: &v1.DoRequest_ShowConfig{ShowConfig: &v1.AboutVM{Vm: vm}}})
 	switch {
 	case err != nil:
@@ -125,7 +125,7 @@ func (o *ordering) presentConfig(ctx context.Context, vm string) (string, error)
 }
 
 // verifyBackup reads a backup that has just been written.
-func (o *ordering) verifyBackup(ctx context.Context, from io.Reader) (api.Manifest, error) {
+func (o *submission) verifyBackup(ctx context.Context, from io.Reader) (api.Manifest, error) {
 	progress := o.meter()
 	defer progress.end()
 	backup, err := api.NewArchiveReader(from)
@@ -148,7 +148,7 @@ func unwritable(err error) error {
 }
 
 // download copies a backup from the daemon, and verifies it on the way.
-func (o *ordering) download(ctx context.Context, r *v1.DoRequest, to io.Writer) (*v1.DoResponse, error) {
+func (o *submission) download(ctx context.Context, r *v1.DoRequest, to io.Writer) (*v1.DoResponse, error) {
 	client, err := o.transfers()
 	if err != nil {
 		return nil, err

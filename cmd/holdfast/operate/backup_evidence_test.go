@@ -216,7 +216,7 @@ func TestDamagedFileDoesNotReplaceABackup(t *testing.T) {
 	file, err := createOutputFile(path, func(path string) error { return checkBackupOf(path, "db", nil, true) })
 	require.NoError(t, err)
 	defer file.discard()
-	o := ordering{asking: asking{Terminal: Terminal{Err: io.Discard}}}
+	o := submission{asking: asking{Terminal: Terminal{Err: io.Discard}}}
 	file.verify = func(from io.Reader) error {
 		_, err := o.verifyBackup(t.Context(), from)
 		return err

@@ -11,7 +11,7 @@ import (
 var errNoHostOfDevice = errors.New("specify the host that has the disks with --on HOST")
 
 func claimCommand(t Terminal) *cobra.Command {
-	o := ordering{asking: asking{Terminal: t}}
+	o := submission{asking: asking{Terminal: t}}
 	claim, confirm := &v1.Claim{}, ""
 	cmd := &cobra.Command{
 		Use: "claim VM DEVICE --on HOST", Short: "Give a copy another device, after its own was replaced or is not recognized",
@@ -40,7 +40,7 @@ Confirm by typing the VM's name, or with --confirm VM.`,
 }
 
 func unclaimCommand(t Terminal) *cobra.Command {
-	o := ordering{asking: asking{Terminal: t}}
+	o := submission{asking: asking{Terminal: t}}
 	unclaim := &v1.Unclaim{}
 	cmd := &cobra.Command{
 		Use: "unclaim VM --on HOST", Short: "Hand back disks that a host cannot use, or that belong to no VM any more",
@@ -52,7 +52,7 @@ hands back the devices of a copy that cannot be used, and the host makes a new c
 				return errNoHostOfDevice
 			}
 			unclaim.Vm = args[0]
-			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Unclaim{Unclaim: unclaim}})
+			return o.submit(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Unclaim{Unclaim: unclaim}})
 		},
 	}
 	o.flags(cmd)

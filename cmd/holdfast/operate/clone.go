@@ -10,7 +10,7 @@ import (
 )
 
 func cloneCommand(t Terminal) *cobra.Command {
-	o, clone := ordering{asking: asking{Terminal: t}}, &v1.CloneVM{As: &v1.NewVM{}}
+	o, clone := submission{asking: asking{Terminal: t}}, &v1.CloneVM{As: &v1.NewVM{}}
 	cmd := &cobra.Command{
 		Use: "clone VM NEW", Short: "Create a VM from another one, or from a snapshot",
 		Long: `Creates the VM NEW from the disks and the configuration of VM, and starts it. It gets a new UUID and new MAC addresses,
@@ -26,7 +26,7 @@ but keeps the IP addresses that are set inside the guest. Its NICs are therefore
 				return err
 			}
 			clone.As.Disconnected = !clone.As.Connected // a host of an earlier release has the other default
-			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_CloneVm{CloneVm: clone}})
+			return o.submit(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_CloneVm{CloneVm: clone}})
 		},
 	}
 	o.flags(cmd)

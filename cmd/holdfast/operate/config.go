@@ -34,7 +34,7 @@ the output of "holdfast config VM --pending", edit it, and apply it with --from.
 The data of a removed disk is kept. Confirm the removal by typing the VM's name, or with --confirm VM.`
 
 func configCommand(t Terminal) *cobra.Command {
-	o, change := ordering{asking: asking{Terminal: t}}, &v1.Configure{}
+	o, change := submission{asking: asking{Terminal: t}}, &v1.Configure{}
 	var from, confirm string
 	var addDisks, setNICs []string
 	var timeout time.Duration
@@ -193,7 +193,7 @@ func parseNICVLAN(nic *v1.NICChange) func(string) error {
 }
 
 // showConfig prints nothing but the configuration on standard output, so that it can be saved and edited.
-func (o *ordering) showConfig(ctx context.Context, vm string, pending bool) error {
+func (o *submission) showConfig(ctx context.Context, vm string, pending bool) error {
 	r, err := o.client().Do(ctx, connect.NewRequest(&v1.DoRequest{Order: &v1.DoRequest_ShowConfig{ShowConfig: &v1.AboutVM{Vm: vm}}}))
 	if err != nil {
 		return o.failed(ctx, err)
@@ -217,7 +217,7 @@ func (o *ordering) showConfig(ctx context.Context, vm string, pending bool) erro
 }
 
 // configure sends a change, and asks for the VM's name if the daemon finds that the change removes a disk.
-func (o *ordering) configure(ctx context.Context, r *v1.DoRequest, confirm string) error {
+func (o *submission) configure(ctx context.Context, r *v1.DoRequest, confirm string) error {
 	ctx, cancel := o.limited(ctx)
 	defer cancel()
 	change := r.GetConfigure()

@@ -56,9 +56,9 @@ func testWarningOutlastsTheWait(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.Protect("db", "ha")
 	var out strings.Builder
-	o := ordering{asking: asking{Terminal: Terminal{Out: &out, Err: io.Discard, Now: time.Now, Dial: daemontest.Client}, socket: p.A.Socket}, whenReady: true}
-	order := &v1.Protect{Vm: "db", Level: "ft", Config: "name = 'db'; type = 'pvh'; memory = 2", ConfigIsDefault: true}
-	require.NoError(t, o.order(t.Context(), &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: order}}))
+	o := submission{asking: asking{Terminal: Terminal{Out: &out, Err: io.Discard, Now: time.Now, Dial: daemontest.Client}, socket: p.A.Socket}, whenReady: true}
+	command := &v1.Protect{Vm: "db", Level: "ft", Config: "name = 'db'; type = 'pvh'; memory = 2", ConfigIsDefault: true}
+	require.NoError(t, o.submit(t.Context(), &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: command}}))
 	require.Contains(t, out.String(), "db is redundant at level ft")
 	require.Contains(t, out.String(), "the file differs in memory")
 }

@@ -119,11 +119,11 @@ func TestTypedChangesKeepAllElse(t *testing.T) {
 		require.NoError(t, os.WriteFile(g.config, []byte(text), 0o600))
 		succeeds(t, g.A, "config", "db", "--from", g.config)
 		show := func() *v1.Configuration {
-			return orderOf(t, g.A, &v1.DoRequest{Order: &v1.DoRequest_ShowConfig{ShowConfig: &v1.AboutVM{Vm: "db"}}}).Config
+			return commandOf(t, g.A, &v1.DoRequest{Order: &v1.DoRequest_ShowConfig{ShowConfig: &v1.AboutVM{Vm: "db"}}}).Config
 		}
 		configure := func(change *v1.Configure) *v1.DoResponse {
 			change.Vm = "db"
-			return orderOf(t, g.A, &v1.DoRequest{Order: &v1.DoRequest_Configure{Configure: change}})
+			return commandOf(t, g.A, &v1.DoRequest{Order: &v1.DoRequest_Configure{Configure: change}})
 		}
 		opened := show()
 		answer := configure(&v1.Configure{

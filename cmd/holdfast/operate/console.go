@@ -12,7 +12,7 @@ import (
 )
 
 func consoleCommand(t Terminal) *cobra.Command {
-	o := ordering{asking: asking{Terminal: t}}
+	o := submission{asking: asking{Terminal: t}}
 	request, enable, caFile := &v1.CreateLinkRequest{}, false, ""
 	cmd := &cobra.Command{
 		Use:   "console",
@@ -43,7 +43,7 @@ That CA can vouch only for private addresses and those of the members, not for a
 	return cmd
 }
 
-func (o *ordering) enableRemote(ctx context.Context) error {
+func (o *submission) enableRemote(ctx context.Context) error {
 	status, err := o.status(ctx)
 	if err != nil || status.GetSettings().GetValues()["remote.enabled"] == "on" { // so that it works without quorum too
 		return err

@@ -13,7 +13,7 @@ import (
 )
 
 func createCommand(t Terminal) *cobra.Command {
-	o := ordering{asking: asking{Terminal: t}}
+	o := submission{asking: asking{Terminal: t}}
 	vm := &v1.CreateVM{}
 	var memory string
 	var disks []string
@@ -42,7 +42,7 @@ the disc until a system is installed on its first disk. "holdfast config" shows 
 			}
 			vm.Vm, vm.Os, vm.Firmware = args[0], strings.ToLower(vm.Os), strings.ToLower(vm.Firmware)
 			vm.Controller = strings.ToLower(vm.Controller)
-			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_CreateVm{CreateVm: vm}})
+			return o.submit(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_CreateVm{CreateVm: vm}})
 		},
 	}
 	o.flags(cmd)
@@ -83,7 +83,7 @@ func setSizes(vm *v1.CreateVM, memory string, disks []string) error {
 }
 
 func discCommand(t Terminal) *cobra.Command {
-	o := ordering{asking: asking{Terminal: t}}
+	o := submission{asking: asking{Terminal: t}}
 	var eject bool
 	cmd := &cobra.Command{
 		Use: "disc VM FILE|--eject", Short: "Change or eject the disc in a VM's CD drive",
@@ -108,7 +108,7 @@ FILE is the name of an image from "holdfast iso upload", or the path of a file t
 					return err
 				}
 			}
-			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_ChangeDisc{ChangeDisc: change}})
+			return o.submit(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_ChangeDisc{ChangeDisc: change}})
 		},
 	}
 	o.flags(cmd)
@@ -117,7 +117,7 @@ FILE is the name of an image from "holdfast iso upload", or the path of a file t
 }
 
 func rebootCommand(t Terminal) *cobra.Command {
-	o := ordering{asking: asking{Terminal: t}}
+	o := submission{asking: asking{Terminal: t}}
 	var hard bool
 	cmd := &cobra.Command{
 		Use: "reboot VM", Short: "Reboot a VM",
@@ -126,7 +126,7 @@ A guest that does not react is left running. Pending changes of its configuratio
 If the guest is shutting down for a restart, revert or move, --hard only powers it off, and that operation boots it.`,
 		Args: names(1, "the name of one VM"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Reboot{Reboot: &v1.Reboot{Vm: args[0], Hard: hard}}})
+			return o.submit(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Reboot{Reboot: &v1.Reboot{Vm: args[0], Hard: hard}}})
 		},
 	}
 	o.flags(cmd)
@@ -135,7 +135,7 @@ If the guest is shutting down for a restart, revert or move, --hard only powers 
 }
 
 func deleteCommand(t Terminal) *cobra.Command {
-	o := ordering{asking: asking{Terminal: t}}
+	o := submission{asking: asking{Terminal: t}}
 	var confirm string
 	cmd := &cobra.Command{
 		Use: "delete VM", Short: "Delete a stopped VM with its disks",

@@ -17,7 +17,7 @@ import (
 )
 
 func destinationCommand(t Terminal) *cobra.Command {
-	o := ordering{asking: asking{Terminal: t}}
+	o := submission{asking: asking{Terminal: t}}
 	var create bool
 	var user string
 	set := func(cmd *cobra.Command, args []string) (err error) {
@@ -30,7 +30,7 @@ func destinationCommand(t Terminal) *cobra.Command {
 				return err
 			}
 		}
-		return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_SetDestination{SetDestination: destination}})
+		return o.submit(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_SetDestination{SetDestination: destination}})
 	}
 	add := &cobra.Command{
 		Use: "add DESTINATION FOLDER|SHARE", Short: "Define a folder or a network share for backups",

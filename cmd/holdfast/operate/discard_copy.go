@@ -9,7 +9,7 @@ import (
 )
 
 func discardCopyCommand(t Terminal) *cobra.Command {
-	o := ordering{asking: asking{Terminal: t}}
+	o := submission{asking: asking{Terminal: t}}
 	confirm, on := "", ""
 	cmd := &cobra.Command{
 		Use: "discard-copy VM --on HOST", Short: "Discard a copy that was kept because it may have writes of its own",

@@ -17,8 +17,8 @@ import (
 	v1 "holdfast/xen/api/holdfast/v1"
 )
 
-// ordering is what all commands have that give an order.
-type ordering struct {
+// submission is what all commands have that give an order.
+type submission struct {
 	asking
 	noWait, dryRun, whenReady bool
 	within                    time.Duration
@@ -28,7 +28,7 @@ type ordering struct {
 	postscript                string        // follows the text of a success, after a space
 }
 
-func (o *ordering) flags(cmd *cobra.Command) {
+func (o *submission) flags(cmd *cobra.Command) {
 	o.asking.flags(cmd)
 	cmd.Flags().BoolVar(&o.noWait, "no-wait", false, "return as soon as the operation is accepted")
 	cmd.Flags().BoolVar(&o.dryRun, "dry-run", false, "check whether the operation is possible, and change nothing")
@@ -39,8 +39,8 @@ func (o *ordering) flags(cmd *cobra.Command) {
 // patience is how long a member waits for what an order needs unless it is told otherwise, and a little more.
 const patience = 12 * time.Second
 
-// order gives an order, waits for its answer and its effect, and prints the outcome.
-func (o *ordering) order(ctx context.Context, r *v1.DoRequest) error {
+// submit gives an order, waits for its answer and its effect, and prints the outcome.
+func (o *submission) submit(ctx context.Context, r *v1.DoRequest) error {
 	ctx, cancel := o.limited(ctx)
 	defer cancel()
 	answer, err := o.give(ctx, r)
@@ -51,7 +51,7 @@ func (o *ordering) order(ctx context.Context, r *v1.DoRequest) error {
 }
 
 // limited returns a context that ends when the operator wants to wait no longer.
-func (o *ordering) limited(ctx context.Context) (context.Context, context.CancelFunc) {
+func (o *submission) limited(ctx context.Context) (context.Context, context.CancelFunc) {
 	if o.within <= 0 {
 		return ctx, func() {}
 	}
@@ -59,7 +59,7 @@ func (o *ordering) limited(ctx context.Context) (context.Context, context.Cancel
 }
 
 // finish prints an answer, and returns its exit code.
-func (o *ordering) finish(answer *v1.DoResponse) error {
+func (o *submission) finish(answer *v1.DoResponse) error {
 	if o.json {
 		if err := o.printJSON(answer); err != nil {
 			return err
@@ -72,7 +72,7 @@ func (o *ordering) finish(answer *v1.DoResponse) error {
 const askAgain = 2 * time.Second
 
 // give sends the order until there is an answer that counts.
-func (o *ordering) give(ctx context.Context, r *v1.DoRequest) (*v1.DoResponse, error) {
+func (o *submission) give(ctx context.Context, r *v1.DoRequest) (*v1.DoResponse, error) {
 	r.DryRun, r.NoWait = o.dryRun, o.noWait
 	switch {
 	case o.within <= 0:
@@ -140,7 +140,7 @@ func (o *ordering) give(ctx context.Context, r *v1.DoRequest) (*v1.DoResponse, e
 }
 
 // awaitPossible honours --when-ready before a confirmation.
-func (o *ordering) awaitPossible(ctx context.Context, r *v1.DoRequest, confirmed bool) error {
+func (o *submission) awaitPossible(ctx context.Context, r *v1.DoRequest, confirmed bool) error {
 	if !o.whenReady {
 		return nil
 	}
@@ -150,7 +150,7 @@ func (o *ordering) awaitPossible(ctx context.Context, r *v1.DoRequest, confirmed
 
 // preview returns the answer to a dry run, which --when-ready repeats while it is refused for a temporary reason. A command that is
 // confirmed already will go ahead by itself, so that wait is part of its operation.
-func (o *ordering) preview(ctx context.Context, r *v1.DoRequest, confirmed bool) (*v1.DoResponse, error) {
+func (o *submission) preview(ctx context.Context, r *v1.DoRequest, confirmed bool) (*v1.DoResponse, error) {
 	ctx, cancel := o.limited(ctx)
 	defer cancel()
 	if confirmed && o.whenReady && !o.dryRun {
@@ -166,7 +166,7 @@ func (o *ordering) preview(ctx context.Context, r *v1.DoRequest, confirmed bool)
 }
 
 // end prints an answer for people and returns the exit code that tells it.
-func (o *ordering) end(a *v1.DoResponse) error {
+func (o *submission) end(a *v1.DoResponse) error {
 	code, text := 0, a.Text
 	switch a.State {
 	case v1.DoResponse_REFUSED:
@@ -209,7 +209,7 @@ func exit(code int) error {
 var errLate = fmt.Errorf("the time is over")
 
 // interrupted tells an end before the answer from a member that does not give one. code is for the latter, and stands says what became of the order.
-func (o *ordering) interrupted(ctx context.Context, err error, code int, stands string) error {
+func (o *submission) interrupted(ctx context.Context, err error, code int, stands string) error {
 	// The member gets the deadline rounded down to milliseconds, so a call can fail because of it just before ctx ends.
 	if deadline, has := ctx.Deadline(); has && time.Until(deadline) <= time.Millisecond {
 		<-ctx.Done()

@@ -22,12 +22,12 @@ Exit codes: 0 passed, 1 refused or failed, 3 still running, 4 no quorum or no re
 
 // drilling is the command drill.
 type drilling struct {
-	ordering
+	submission
 	confirmed string
 }
 
 func drillCommand(t Terminal) *cobra.Command {
-	d := drilling{ordering: ordering{asking: asking{Terminal: t}}}
+	d := drilling{submission: submission{asking: asking{Terminal: t}}}
 	cmd := &cobra.Command{
 		Use: "drill [HOST]", Short: "Rehearse a failure: reset a host, and measure what the VMs notice", Long: drillHelp,
 		Example: "  holdfast drill b --dry-run\n  holdfast drill b",
@@ -72,7 +72,7 @@ func (d *drilling) run(ctx context.Context, host string) error {
 		fmt.Fprintln(d.Err, meaning)
 	}
 	r.Expect = memberNamed(s, host).GetBoot()
-	patient := ordering{asking: d.asking} // --no-wait and --within are about the report, and not about this answer
+	patient := submission{asking: d.asking} // --no-wait and --within are about the report, and not about this answer
 	answer, err := patient.give(ctx, r)
 	if err != nil {
 		return err

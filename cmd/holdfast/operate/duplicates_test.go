@@ -82,12 +82,12 @@ func TestDuplicateDeviceCanBeResolved(t *testing.T) {
 		state := watchState(t, s.W)
 		var definition hypervisor.Definition
 		require.NoError(t, json.Unmarshal([]byte(state().Document(model.DocumentKey{VM: db, Number: definitionNumber}).Data), &definition))
-		write := func(order model.Order) {
+		write := func(command model.Command) {
 			text, err := json.Marshal(definition)
 			require.NoError(t, err)
-			order.VM, order.Number, order.Data = web, definitionNumber, string(text)
-			order.Revision = state().Document(model.DocumentKey{VM: web, Number: definitionNumber}).Revision
-			answer, err := s.W.Daemon.Ask(t.Context(), order)
+			command.VM, command.Number, command.Data = web, definitionNumber, string(text)
+			command.Revision = state().Document(model.DocumentKey{VM: web, Number: definitionNumber}).Revision
+			answer, err := s.W.Daemon.Ask(t.Context(), command)
 			require.NoError(t, err)
 			require.Equal(t, model.NoticeDone, answer.Kind, answer.Detail)
 		}
@@ -97,9 +97,9 @@ func TestDuplicateDeviceCanBeResolved(t *testing.T) {
 		identity, like := definition.Disks.Identity, state().VM(db)
 		definition.Name, definition.Config = "web", string(config)
 		definition.Disks.Devices[s.A.Number()], definition.Disks.Identity = s.A.Image("web"), ""
-		write(model.Order{Kind: model.OrderCreate, Level: like.Level, Node: like.Primary, Homes: like.Homes, Disk: like.Disk})
+		write(model.Command{Kind: model.CommandCreate, Level: like.Level, Node: like.Primary, Homes: like.Homes, Disk: like.Disk})
 		definition.Disks.Identity = identity
-		write(model.Order{Kind: model.OrderDocument})
+		write(model.Command{Kind: model.CommandDocument})
 
 		require.Contains(t, s.B.AwaitToDo("DUPLICATE", "", "").Text, "db and web both use "+s.A.Image("web"))
 		succeeds(t, s.B, "stop", "web")

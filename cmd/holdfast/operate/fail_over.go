@@ -15,7 +15,7 @@ func failOverCommand(t Terminal) *cobra.Command {
 }
 
 func recoveryStartCommand(t Terminal) *cobra.Command {
-	o := ordering{asking: asking{Terminal: t}}
+	o := submission{asking: asking{Terminal: t}}
 	confirm := ""
 	cmd := &cobra.Command{
 		Use: "start VM", Short: "Start a VM from its recovery copy, when its site is lost",
@@ -43,7 +43,7 @@ If the pool has lost its quorum with the site, the command says how to continue 
 }
 
 func failBackCommand(t Terminal) *cobra.Command {
-	o := ordering{asking: asking{Terminal: t}}
+	o := submission{asking: asking{Terminal: t}}
 	cmd := &cobra.Command{
 		Use: "fail-back VM", Short: "Return a VM to its own hosts after \"recovery start\"",
 		Long: `Shuts the VM down on the recovery host, sends its last writes to its own site, and boots it there. No write is lost.
@@ -51,7 +51,7 @@ func failBackCommand(t Terminal) *cobra.Command {
 The VM's own host must have caught up first. With --when-ready, the command waits for that.`,
 		Args: names(1, "the name of one VM"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_FailBack{FailBack: &v1.AboutVM{Vm: args[0]}}})
+			return o.submit(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_FailBack{FailBack: &v1.AboutVM{Vm: args[0]}}})
 		},
 	}
 	o.flags(cmd)

@@ -12,7 +12,7 @@ import (
 )
 
 func growCommand(t Terminal) *cobra.Command {
-	o := ordering{asking: asking{Terminal: t}}
+	o := submission{asking: asking{Terminal: t}}
 	cmd := &cobra.Command{
 		Use: "grow VM [DISK SIZE]", Short: "Enlarge a VM's disks",
 		Long: `Passes the new size of its disks to a VM, and enlarges the second copy. The VM keeps running. Extend the device
@@ -42,7 +42,7 @@ Holdfast created, specify the disk and its new size instead, or + and what to ad
 					g.Bytes += present
 				}
 			}
-			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Grow{Grow: g}})
+			return o.submit(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Grow{Grow: g}})
 		},
 	}
 	o.flags(cmd)
@@ -50,7 +50,7 @@ Holdfast created, specify the disk and its new size instead, or + and what to ad
 }
 
 // diskSize returns the present size of a VM's disk.
-func (o *ordering) diskSize(ctx context.Context, vm, disk string) (uint64, error) {
+func (o *submission) diskSize(ctx context.Context, vm, disk string) (uint64, error) {
 	status, err := o.status(ctx)
 	if err != nil {
 		return 0, err

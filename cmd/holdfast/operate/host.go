@@ -16,14 +16,14 @@ func hostCommand(t Terminal) *cobra.Command {
 }
 
 func hostRebootCommand(t Terminal) *cobra.Command {
-	o := ordering{asking: asking{Terminal: t}}
+	o := submission{asking: asking{Terminal: t}}
 	cmd := &cobra.Command{
 		Use: "reboot MEMBER", Short: "Move a member's VMs away, reboot it, and move them back",
 		Long: `The pool must be redundant, unless the host is in maintenance already, where it then stays.
 "holdfast update --cancel" ends the wait for a member that does not return.`,
 		Args: names(1, "the name of one member"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_RebootMember{RebootMember: &v1.AboutMember{Member: args[0]}}})
+			return o.submit(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_RebootMember{RebootMember: &v1.AboutMember{Member: args[0]}}})
 		},
 	}
 	o.flags(cmd)
@@ -40,7 +40,7 @@ or as "holdfast host show" does. Confirm by typing the member's name, or with --
 The command returns when the arrays are rebuilt, and can be repeated after an interruption.`
 
 func useDisksCommand(t Terminal) *cobra.Command {
-	o, disks := ordering{asking: asking{Terminal: t}}, &v1.UseDisks{}
+	o, disks := submission{asking: asking{Terminal: t}}, &v1.UseDisks{}
 	var confirm string
 	cmd := &cobra.Command{
 		Use: "use-disks MEMBER system|copies|space [DISK...]", Short: "Replace a disk of a member, or add space", Long: useDisksHelp,
@@ -65,13 +65,13 @@ func useDisksCommand(t Terminal) *cobra.Command {
 }
 
 func addBridgeCommand(t Terminal) *cobra.Command {
-	o := ordering{asking: asking{Terminal: t}}
+	o := submission{asking: asking{Terminal: t}}
 	cmd := &cobra.Command{
 		Use: "add-bridge HOST BRIDGE NIC", Short: "Make a further network for VMs on an unused NIC",
 		Example: "  holdfast host add-bridge a xenbr1 eno4", Args: names(3, "a host, a name for the bridge and a NIC"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			bridge := &v1.AddBridge{Member: args[0], Bridge: args[1], Nic: args[2]}
-			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_AddBridge{AddBridge: bridge}})
+			return o.submit(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_AddBridge{AddBridge: bridge}})
 		},
 	}
 	o.flags(cmd)
@@ -79,7 +79,7 @@ func addBridgeCommand(t Terminal) *cobra.Command {
 }
 
 func addLinkCommand(t Terminal) *cobra.Command {
-	o := ordering{asking: asking{Terminal: t}}
+	o := submission{asking: asking{Terminal: t}}
 	cmd := &cobra.Command{
 		Use: "add-link a1|a2 HOST=NIC HOST=NIC...", Short: "Make a replication link of unused NICs",
 		Long:    "Gives the NICs addresses, and restarts the daemons of their hosts in turn. VMs keep running.",
@@ -93,7 +93,7 @@ func addLinkCommand(t Terminal) *cobra.Command {
 				}
 				link.Nics[host] = nic
 			}
-			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_AddLink{AddLink: link}})
+			return o.submit(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_AddLink{AddLink: link}})
 		},
 	}
 	o.flags(cmd)
@@ -101,7 +101,7 @@ func addLinkCommand(t Terminal) *cobra.Command {
 }
 
 func addKeyCommand(t Terminal) *cobra.Command {
-	o := ordering{asking: asking{Terminal: t}}
+	o := submission{asking: asking{Terminal: t}}
 	cmd := &cobra.Command{
 		Use: "add-key MEMBER FILE", Short: "Let the public SSH key in a file log in as root",
 		Example: "  holdfast host add-key b ~/.ssh/id_ed25519.pub", Args: names(2, "a member and a file"),
@@ -117,7 +117,7 @@ func addKeyCommand(t Terminal) *cobra.Command {
 			if r.RootPassword, err = o.rootPassword(cmd.Context()); err != nil {
 				return err
 			}
-			return o.order(cmd.Context(), r)
+			return o.submit(cmd.Context(), r)
 		},
 	}
 	o.flags(cmd)

@@ -110,8 +110,8 @@ func TestShareIsMountedOnEveryHost(t *testing.T) {
 		const password = `se,cr "et'`
 		p := startManagedPool(t)
 		add := func(address, user, password string) *v1.DoResponse {
-			order := &v1.DoRequest_SetDestination{SetDestination: &v1.SetDestination{Name: "nas", Folder: address, User: user, Password: password}}
-			answer, err := daemontest.Client(p.W.Socket).Do(t.Context(), connect.NewRequest(&v1.DoRequest{Order: order}))
+			command := &v1.DoRequest_SetDestination{SetDestination: &v1.SetDestination{Name: "nas", Folder: address, User: user, Password: password}}
+			answer, err := daemontest.Client(p.W.Socket).Do(t.Context(), connect.NewRequest(&v1.DoRequest{Order: command}))
 			require.NoError(t, err)
 			assert.NotContains(t, answer.Msg.String(), "se,cr")
 			return answer.Msg

@@ -33,7 +33,7 @@ type importFlags struct {
 }
 
 func importCommand(t Terminal) *cobra.Command {
-	o := ordering{asking: asking{Terminal: t}}
+	o := submission{asking: asking{Terminal: t}}
 	var f importFlags
 	cmd := &cobra.Command{
 		Use: "import FILE…", Short: "Create a protected VM from an XVA, an OVA, a .vmx file or disk images",
@@ -77,7 +77,7 @@ An export whose data may be outdated or inconsistent, such as a disk that has a 
 	return cmd
 }
 
-func (o *ordering) importVM(ctx context.Context, paths []string, f *importFlags) error {
+func (o *submission) importVM(ctx context.Context, paths []string, f *importFlags) error {
 	settings, err := f.check()
 	if err != nil {
 		return err
@@ -117,7 +117,7 @@ func (o *ordering) importVM(ctx context.Context, paths []string, f *importFlags)
 }
 
 // zoneOffset returns how many seconds the pool's time zone is ahead of UTC. Windows keeps local time in its clock.
-func (o *ordering) zoneOffset(ctx context.Context) int64 {
+func (o *submission) zoneOffset(ctx context.Context) int64 {
 	zone := time.Local // the default, because an import runs on the member that acts
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
@@ -132,7 +132,7 @@ func (o *ordering) zoneOffset(ctx context.Context) int64 {
 	return int64(offset)
 }
 
-func (o *ordering) printWarnings(warnings []string) {
+func (o *submission) printWarnings(warnings []string) {
 	for _, w := range warnings {
 		fmt.Fprintln(o.Err, "Warning: "+w)
 	}
@@ -294,7 +294,7 @@ func (f *importFlags) applyMACs(vm *vmsource.VM) (err error) {
 }
 
 // showReading shows how much of a source was read, until the returned function is called.
-func (o *ordering) showReading(source *vmsource.Source) (stop func()) {
+func (o *submission) showReading(source *vmsource.Source) (stop func()) {
 	meter, stopped := o.meter(), make(chan struct{})
 	go func() {
 		for {

@@ -22,7 +22,7 @@ func TestCtrlCEndsAPrompt(t *testing.T) {
 	defer typing.Close()
 	ctx, ctrlC := context.WithCancel(t.Context())
 	defer ctrlC()
-	var o ordering
+	var o submission
 	o.Terminal = Terminal{In: keyboard, Out: &reader{want: "Type db to confirm", enter: ctrlC}, Watched: true}
 	_, err := o.confirm(ctx, "db", "", "Its data will be lost.")
 	require.Equal(t, &Exit{exitInterrupted, "nothing was changed"}, err)
@@ -33,7 +33,7 @@ func TestCtrlCEndsTheLineOfTheProgress(t *testing.T) {
 		ctx, ctrlC := context.WithCancel(t.Context())
 		defer ctrlC()
 		screen := &reader{want: "copying", enter: ctrlC}
-		var o ordering
+		var o submission
 		o.Terminal, o.socket = Terminal{Err: screen, Watched: true, Dial: daemontest.Client}, daemontest.Start(t).A.Socket
 		err := o.reach(ctx, func(*v1.StatusResponse) (bool, string) { return false, "copying" })
 		require.ErrorContains(t, err, "interrupted")
@@ -56,7 +56,7 @@ func TestCtrlCEndsTheWaitForAPipesReader(t *testing.T) {
 }
 
 func TestDaemonThatHangsUp(t *testing.T) {
-	var o ordering
+	var o submission
 	o.Terminal = Terminal{Out: io.Discard, Err: io.Discard, Dial: func(string) holdfastv1connect.PoolClient {
 		return api.DialWith(func(context.Context) (net.Conn, error) {
 			command, daemon := net.Pipe()

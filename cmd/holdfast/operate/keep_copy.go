@@ -9,7 +9,7 @@ import (
 )
 
 func keepCopyCommand(t Terminal) *cobra.Command {
-	o := ordering{asking: asking{Terminal: t}}
+	o := submission{asking: asking{Terminal: t}}
 	confirm, on := "", ""
 	cmd := &cobra.Command{
 		Use: "keep-copy VM --on HOST", Short: "Choose the copy to keep after a disk was changed from dom0",

@@ -10,7 +10,7 @@ import (
 )
 
 func declareDeadCommand(t Terminal) *cobra.Command {
-	o := ordering{asking: asking{Terminal: t}}
+	o := submission{asking: asking{Terminal: t}}
 	confirm := ""
 	cmd := &cobra.Command{
 		Use: "declare-dead MEMBER", Short: "Continue without quorum, when you know that another member is off",
@@ -30,7 +30,7 @@ what will happen to each VM. Confirm by typing the member's name, or with --conf
 }
 
 func forceStartCommand(t Terminal) *cobra.Command {
-	o := ordering{asking: asking{Terminal: t}}
+	o := submission{asking: asking{Terminal: t}}
 	confirm, on := "", ""
 	cmd := &cobra.Command{
 		Use: "force-start VM --on HOST", Short: "Start a VM from an outdated copy, and lose the later writes",
@@ -57,7 +57,7 @@ name, or with --confirm VM.`,
 }
 
 func moveCopyCommand(t Terminal) *cobra.Command {
-	o := ordering{asking: asking{Terminal: t}}
+	o := submission{asking: asking{Terminal: t}}
 	move := &v1.MoveCopy{}
 	r := &v1.DoRequest{Order: &v1.DoRequest_MoveCopy{MoveCopy: move}}
 	cmd := &cobra.Command{
@@ -70,7 +70,7 @@ protect. That needs an administrator, and --confirm VM.`,
 		Args: names(1, "the name of one VM"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			move.Vm = args[0]
-			return o.order(cmd.Context(), r)
+			return o.submit(cmd.Context(), r)
 		},
 	}
 	o.flags(cmd)
@@ -87,7 +87,7 @@ protect. That needs an administrator, and --confirm VM.`,
 }
 
 // revision puts into an order what the VM is now, so that it is refused if the VM changes before it is confirmed.
-func (o *ordering) revision(ctx context.Context, r *v1.DoRequest, vm string) error {
+func (o *submission) revision(ctx context.Context, r *v1.DoRequest, vm string) error {
 	status, err := o.status(ctx)
 	if err != nil {
 		return err
@@ -101,25 +101,25 @@ func (o *ordering) revision(ctx context.Context, r *v1.DoRequest, vm string) err
 }
 
 // risk gives an order after which something may be lost. It first shows what that means, and has the name typed.
-func (o *ordering) risk(ctx context.Context, r *v1.DoRequest, name, confirm string) error {
+func (o *submission) risk(ctx context.Context, r *v1.DoRequest, name, confirm string) error {
 	if !o.dryRun {
 		if err := o.awaitPossible(ctx, r, confirm == name); err != nil {
 			return err
 		}
 	}
-	return o.confirmAndOrder(ctx, r, name, confirm)
+	return o.confirmAndSubmit(ctx, r, name, confirm)
 }
 
 // riskNow is like risk, for orders that say that a host is lost. They never wait while it responds, because the next broken link
 // would then carry them out.
-func (o *ordering) riskNow(ctx context.Context, r *v1.DoRequest, name, confirm string) error {
+func (o *submission) riskNow(ctx context.Context, r *v1.DoRequest, name, confirm string) error {
 	o.presumesLoss = true
-	return o.confirmAndOrder(ctx, r, name, confirm)
+	return o.confirmAndSubmit(ctx, r, name, confirm)
 }
 
-func (o *ordering) confirmAndOrder(ctx context.Context, r *v1.DoRequest, name, confirm string) error {
+func (o *submission) confirmAndSubmit(ctx context.Context, r *v1.DoRequest, name, confirm string) error {
 	if o.dryRun {
-		return o.order(ctx, r)
+		return o.submit(ctx, r)
 	}
 	r.DryRun, r.RetryId = true, o.retryID
 	answer, err := o.send(ctx, r)
@@ -139,5 +139,5 @@ func (o *ordering) confirmAndOrder(ctx context.Context, r *v1.DoRequest, name, c
 	if disks := r.GetUseDisks(); disks != nil {
 		disks.Revision = answer.Revision // for a daemon that returns no identities
 	}
-	return o.order(ctx, r)
+	return o.submit(ctx, r)
 }

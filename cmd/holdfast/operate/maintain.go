@@ -18,7 +18,7 @@ import (
 )
 
 func maintainCommand(t Terminal) *cobra.Command {
-	o, untilBoot := ordering{asking: asking{Terminal: t}}, false
+	o, untilBoot := submission{asking: asking{Terminal: t}}, false
 	cmd := &cobra.Command{
 		Use: "maintain HOST", Short: "Move all VMs off a host for maintenance",
 		Long: `Migrates all VMs off a host, and waits until none runs there. The host keeps its disk copies. Guests migrate live
@@ -41,7 +41,7 @@ Under systemd, a host does this automatically whenever it shuts down.`,
 			if untilBoot {
 				return o.maintainUntilBoot(cmd.Context(), strings.Join(args, ""))
 			}
-			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Maintain{Maintain: &v1.AboutMember{Member: args[0]}}})
+			return o.submit(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Maintain{Maintain: &v1.AboutMember{Member: args[0]}}})
 		},
 	}
 	o.flags(cmd)
@@ -50,7 +50,7 @@ Under systemd, a host does this automatically whenever it shuts down.`,
 }
 
 // maintainUntilBoot empties this machine: first of VMs that another host can take, then of the others.
-func (o *ordering) maintainUntilBoot(ctx context.Context, host string) error {
+func (o *submission) maintainUntilBoot(ctx context.Context, host string) error {
 	status, err := o.status(ctx)
 	if err != nil {
 		return err
@@ -66,7 +66,7 @@ func (o *ordering) maintainUntilBoot(ctx context.Context, host string) error {
 		return o.dropTwins(ctx, self)
 	}
 	maintain := &v1.DoRequest{UntilBoot: true, Order: &v1.DoRequest_Maintain{Maintain: &v1.AboutMember{Member: self}}}
-	failure := o.order(ctx, maintain)
+	failure := o.submit(ctx, maintain)
 	if o.dryRun || o.noWait || ctx.Err() != nil {
 		return failure
 	}
@@ -89,7 +89,7 @@ func (o *ordering) maintainUntilBoot(ctx context.Context, host string) error {
 }
 
 // dropTwins waits until this host has no twins, which would hold up its shutdown. It prints only a failure.
-func (o *ordering) dropTwins(ctx context.Context, host string) error {
+func (o *submission) dropTwins(ctx context.Context, host string) error {
 	if o.dryRun || o.noWait {
 		return nil
 	}
@@ -124,7 +124,7 @@ func joinExits(failures ...error) error {
 
 // shutDownGuests shuts all guests of a host down at the same time, and waits for them and for those that were shutting down already.
 // With mayMove, those that can boot on their other host do so. The others are switched off until this machine has booted.
-func (o *ordering) shutDownGuests(ctx context.Context, host string, mayMove bool) (failure error) {
+func (o *submission) shutDownGuests(ctx context.Context, host string, mayMove bool) (failure error) {
 	status, err := o.status(ctx)
 	if err != nil {
 		return err
@@ -133,16 +133,16 @@ func (o *ordering) shutDownGuests(ctx context.Context, host string, mayMove bool
 	answers, failures, requests := make([]*v1.DoResponse, len(vms)), make([]error, len(vms)), make([]*v1.DoRequest, len(vms))
 	quiet := *o
 	quiet.Err = io.Discard // the orders' progress would be interleaved
-	var orders sync.WaitGroup
+	var commands sync.WaitGroup
 	for i, v := range vms {
 		r := &v1.DoRequest{UntilBoot: true, Order: &v1.DoRequest_Stop{Stop: &v1.AboutVM{Vm: v.Name}}}
 		if mayMove && api.CanMove(status, v) && v.Level != "ft" && v.Migration != nil {
 			r = &v1.DoRequest{Order: &v1.DoRequest_Migrate{Migrate: &v1.Migrate{Vm: v.Name, To: v.OtherCopy, Method: v1.Migration_SHUTDOWN}}}
 		}
 		requests[i] = r
-		orders.Go(func() { answers[i], failures[i] = quiet.give(ctx, r) })
+		commands.Go(func() { answers[i], failures[i] = quiet.give(ctx, r) })
 	}
-	orders.Wait()
+	commands.Wait()
 	for i, answer := range answers {
 		if answer != nil {
 			failures[i] = o.complete(ctx, requests[i], answer)
@@ -152,7 +152,7 @@ func (o *ordering) shutDownGuests(ctx context.Context, host string, mayMove bool
 }
 
 // awaitShutdowns waits for the guests that are shutting down on a host.
-func (o *ordering) awaitShutdowns(ctx context.Context, host string) error {
+func (o *submission) awaitShutdowns(ctx context.Context, host string) error {
 	return o.reach(ctx, func(s *v1.StatusResponse) (bool, string) {
 		text := stillEnding(s, host)
 		return text == "", text

@@ -247,8 +247,8 @@ func ofDB(holds func(*v1.VM) bool) func(*matrixPool, *v1.StatusResponse) bool {
 
 var hasLevelRestart = ofDB(func(db *v1.VM) bool { return db.Level == "restart" })
 
-func hasStartOrder(order uint32) func(*matrixPool, *v1.StatusResponse) bool {
-	return ofDB(func(db *v1.VM) bool { return db.StartOrder == order })
+func hasStartOrder(command uint32) func(*matrixPool, *v1.StatusResponse) bool {
+	return ofDB(func(db *v1.VM) bool { return db.StartOrder == command })
 }
 
 func listsSnapshot(db *v1.VM, name string) bool {

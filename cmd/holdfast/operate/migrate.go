@@ -10,7 +10,7 @@ import (
 )
 
 func migrateCommand(t Terminal) *cobra.Command {
-	o := ordering{asking: asking{Terminal: t}}
+	o := submission{asking: asking{Terminal: t}}
 	to, live, shutdown := "", false, false
 	cmd := &cobra.Command{
 		Use: "migrate VM", Short: "Move a VM to its other host",
@@ -36,7 +36,7 @@ A guest that cannot migrate live is shut down and booted there. --dry-run says w
 				}
 				r.To = find(status, r.Vm).OtherCopy
 			}
-			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Migrate{Migrate: r}})
+			return o.submit(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Migrate{Migrate: r}})
 		},
 	}
 	o.flags(cmd)

@@ -19,7 +19,7 @@ import (
 
 // createVM creates a protected VM on this host, and prints the outcome. fill writes its disks: it gets a file of zeros for each of
 // vm.Disks, and must return when its context ends. If anything fails before the pool has the VM, the files are removed.
-func (o *ordering) createVM(ctx context.Context, vm *v1.Import, fill func(ctx context.Context, files []*os.File) error) error {
+func (o *submission) createVM(ctx context.Context, vm *v1.Import, fill func(ctx context.Context, files []*os.File) error) error {
 	ctx, cancel := o.limited(ctx)
 	defer cancel()
 
@@ -73,7 +73,7 @@ func (l bridgeList) fits(nics int) error {
 func (l bridgeList) of(nic int) string { return l[min(nic, len(l)-1)] }
 
 // fillAndSubmit writes the staged disks, and asks the pool to add the VM. Its lock on their folder tells the daemon that it is alive.
-func (o *ordering) fillAndSubmit(ctx context.Context, vm *v1.Import, paths []string, fill func(context.Context, []*os.File) error) (*v1.DoResponse, error) {
+func (o *submission) fillAndSubmit(ctx context.Context, vm *v1.Import, paths []string, fill func(context.Context, []*os.File) error) (*v1.DoResponse, error) {
 	folder, err := os.Open(vm.Folder)
 	if err == nil {
 		defer folder.Close()
@@ -147,7 +147,7 @@ func fillOpenFiles(ctx context.Context, files []*os.File, fill func(context.Cont
 }
 
 // awaitDaemon returns when the daemon answers. It may have been restarted while the disks were written.
-func (o *ordering) awaitDaemon(ctx context.Context) error {
+func (o *submission) awaitDaemon(ctx context.Context) error {
 	for client, told := o.client(), false; ; told = true {
 		if _, err := client.Status(ctx, connect.NewRequest(&v1.StatusRequest{})); err == nil || ctx.Err() != nil {
 			return ctx.Err()
@@ -163,9 +163,9 @@ func (o *ordering) awaitDaemon(ctx context.Context) error {
 }
 
 // cancelImport has the daemon remove the files at once. If that fails, it does so by itself a little later, or after its next start.
-func (o *ordering) cancelImport(ctx context.Context, vm *v1.Import) {
+func (o *submission) cancelImport(ctx context.Context, vm *v1.Import) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), patience)
 	defer cancel()
-	order := &v1.DoRequest_ImportVm{ImportVm: &v1.Import{Vm: vm.Vm, Folder: vm.Folder, Cancel: true}}
-	_, _ = o.client().Do(ctx, connect.NewRequest(&v1.DoRequest{Order: order}))
+	command := &v1.DoRequest_ImportVm{ImportVm: &v1.Import{Vm: vm.Vm, Folder: vm.Folder, Cancel: true}}
+	_, _ = o.client().Do(ctx, connect.NewRequest(&v1.DoRequest{Order: command}))
 }

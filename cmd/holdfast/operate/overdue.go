@@ -17,7 +17,7 @@ var errShutdownOverdue = errors.New("a guest has not shut down yet, and was not 
 
 // watchShutdown returns a context that ends with errShutdownOverdue when the codes that are passed to observe have said so for long
 // enough. With --within, that limit applies instead.
-func (o *ordering) watchShutdown(ctx context.Context) (watched context.Context, observe func(code string), stop func()) {
+func (o *submission) watchShutdown(ctx context.Context) (watched context.Context, observe func(code string), stop func()) {
 	watched, cancel := context.WithCancelCause(ctx)
 	var timer *time.Timer
 	observe = func(code string) {

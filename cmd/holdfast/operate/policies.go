@@ -72,7 +72,7 @@ func (a *asking) printSites(members []*v1.Member) {
 }
 
 func apartCommand(t Terminal) *cobra.Command {
-	o := ordering{asking: asking{Terminal: t}}
+	o := submission{asking: asking{Terminal: t}}
 	apart := &v1.Apart{}
 	cmd := &cobra.Command{
 		Use: "apart VM VM...", Short: "Keep VMs on different hosts",
@@ -87,7 +87,7 @@ as soon as it can, and "holdfast status" shows the broken rule until then.`,
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			apart.Vms = args
-			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Apart{Apart: apart}})
+			return o.submit(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Apart{Apart: apart}})
 		},
 	}
 	o.flags(cmd)
@@ -97,7 +97,7 @@ as soon as it can, and "holdfast status" shows the broken rule until then.`,
 }
 
 func placeCommand(t Terminal) *cobra.Command {
-	o := ordering{asking: asking{Terminal: t}}
+	o := submission{asking: asking{Terminal: t}}
 	place := &v1.Place{}
 	cmd := &cobra.Command{
 		Use: "place VM restart|ha|ft|none", Short: "Show on which hosts a new VM fits best",
@@ -113,7 +113,7 @@ Create the VM on the first host, and protect it there.`,
 			if place.MemoryMib == 0 {
 				return fmt.Errorf("place needs the VM's memory: %s", strings.TrimSpace(cmd.Example))
 			}
-			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Place{Place: place}})
+			return o.submit(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Place{Place: place}})
 		},
 	}
 	o.flags(cmd)

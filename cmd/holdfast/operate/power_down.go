@@ -21,14 +21,14 @@ The command returns when the hosts are about to power off. They carry it out the
 
 // poweringDown is the command power-down.
 type poweringDown struct {
-	ordering
+	submission
 	options   v1.PowerDown
 	confirmed string
 	timeout   time.Duration
 }
 
 func powerDownCommand(t Terminal) *cobra.Command {
-	p := &poweringDown{ordering: ordering{asking: asking{Terminal: t}}}
+	p := &poweringDown{submission: submission{asking: asking{Terminal: t}}}
 	cmd := &cobra.Command{
 		Use: "power-down", Short: "Shut down all VMs and hosts until the power is back", Long: powerDownHelp,
 		Example: "  holdfast power-down --dry-run\n  holdfast power-down --confirm plant --except c\n  holdfast power-down --cancel",
@@ -39,7 +39,7 @@ func powerDownCommand(t Terminal) *cobra.Command {
 				return err
 			}
 			if p.options.Cancel {
-				return p.order(cmd.Context(), r)
+				return p.submit(cmd.Context(), r)
 			}
 			return p.run(cmd.Context(), r)
 		},
@@ -71,12 +71,12 @@ func (p *poweringDown) run(ctx context.Context, r *v1.DoRequest) (err error) {
 			return err
 		}
 	}
-	return p.order(ctx, r)
+	return p.submit(ctx, r)
 }
 
 // awaitPowerDown is for a host that shuts down, and must move no VM during a power-down. It waits until that has shut the VMs down,
 // and reports whether it has.
-func (o *ordering) awaitPowerDown(ctx context.Context, s *v1.StatusResponse) (down bool, err error) {
+func (o *submission) awaitPowerDown(ctx context.Context, s *v1.StatusResponse) (down bool, err error) {
 	phase := s.PowerDown.GetPhase()
 	if phase == v1.PowerDownState_STOPPING_VMS && !o.dryRun && !o.noWait {
 		ctx, cancel := o.limited(ctx)

@@ -8,7 +8,7 @@ import (
 )
 
 // protectShared protects a guest on shared storage. The operator first gets the pool's warning about the watchdog, and has to confirm it.
-func (o *ordering) protectShared(ctx context.Context, p *v1.Protect, force bool, confirm string) error {
+func (o *submission) protectShared(ctx context.Context, p *v1.Protect, force bool, confirm string) error {
 	r := &v1.DoRequest{Order: &v1.DoRequest_ProtectShared{ProtectShared: p}, Force: force, Confirm: confirm}
 	if confirm == "" && !o.dryRun {
 		answer, err := o.preview(ctx, r, false)
@@ -24,5 +24,5 @@ func (o *ordering) protectShared(ctx context.Context, p *v1.Protect, force bool,
 			return err
 		}
 	}
-	return o.order(ctx, r)
+	return o.submit(ctx, r)
 }

@@ -43,7 +43,7 @@ type recoveryFlags struct {
 }
 
 func recoveryAddCommand(t Terminal) *cobra.Command {
-	o := ordering{asking: asking{Terminal: t}}
+	o := submission{asking: asking{Terminal: t}}
 	var f recoveryFlags
 	cmd := &cobra.Command{
 		Use: "add VM --on HOST", Short: "Give a VM a recovery copy, or change the settings of its copy",
@@ -59,7 +59,7 @@ moves the copy: the old one stays until the new one is complete.`,
 			if err != nil {
 				return err
 			}
-			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_AddRecovery{AddRecovery: add}})
+			return o.submit(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_AddRecovery{AddRecovery: add}})
 		},
 	}
 	o.flags(cmd)
@@ -133,7 +133,7 @@ func parseBridgeMap(pairs []string) (*v1.BridgeMap, error) {
 }
 
 func recoveryTestCommand(t Terminal) *cobra.Command {
-	o := ordering{asking: asking{Terminal: t}}
+	o := submission{asking: asking{Terminal: t}}
 	cmd := &cobra.Command{
 		Use: "test VM", Short: "Boot a VM from a snapshot of its recovery copy, without a network",
 		Long: `Boots the VM on the recovery host, from a snapshot of the copy and without its NICs. The test passes if the VM
@@ -144,7 +144,7 @@ The VM and its recovery copy are not affected.`,
 			if !o.json && !o.dryRun && !o.noWait {
 				fmt.Fprintf(o.Err, "Testing the recovery copy of %s. This takes about a minute.\n", args[0])
 			}
-			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_TestRecovery{TestRecovery: &v1.AboutVM{Vm: args[0]}}})
+			return o.submit(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_TestRecovery{TestRecovery: &v1.AboutVM{Vm: args[0]}}})
 		},
 	}
 	o.flags(cmd)
@@ -152,7 +152,7 @@ The VM and its recovery copy are not affected.`,
 }
 
 func recoveryRemoveCommand(t Terminal) *cobra.Command {
-	o := ordering{asking: asking{Terminal: t}}
+	o := submission{asking: asking{Terminal: t}}
 	confirm := ""
 	cmd := &cobra.Command{
 		Use: "remove VM", Short: "Remove a VM's recovery copy",
@@ -161,7 +161,7 @@ On a terminal, confirm by typing the VM's name, or with --confirm VM. Without on
 		Args: names(1, "the name of one VM"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			r := &v1.DoRequest{Order: &v1.DoRequest_RemoveRecovery{RemoveRecovery: &v1.AboutVM{Vm: args[0]}}}
-			return o.orderAfterAsking(cmd.Context(), r, args[0], confirm) // the pool keeps a copy that is the last
+			return o.submitAfterAsking(cmd.Context(), r, args[0], confirm) // the pool keeps a copy that is the last
 		},
 	}
 	o.flags(cmd)

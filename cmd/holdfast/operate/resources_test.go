@@ -23,7 +23,7 @@ func TestStatusHasResourcesAndLoad(t *testing.T) {
 		require.NoError(t, os.WriteFile(p.A.Image("db"), make([]byte, 1<<20), 0o600))
 		config := "name = 'db'\ntype = 'pvh'\nmemory = 1\nvcpus = 2\nvif = [ 'mac=00:16:3e:00:00:07,bridge=xenbr1' ]\n" +
 			"disk = [ '" + p.A.Image("db") + ",raw,xvda,rw' ]\n"
-		answer := orderOf(t, p.A, &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: &v1.Protect{Vm: "db", Level: "ha", Config: config, Boot: true}}})
+		answer := commandOf(t, p.A, &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: &v1.Protect{Vm: "db", Level: "ha", Config: config, Boot: true}}})
 		require.Equal(t, v1.DoResponse_DONE, answer.State, answer.Text)
 		time.Sleep(time.Minute)
 

@@ -21,7 +21,7 @@ import (
 
 // restoring is a restore command.
 type restoring struct {
-	ordering
+	submission
 	name, path    string
 	confirmed     string
 	level, second string     // of a VM that is created
@@ -40,7 +40,7 @@ type restoring struct {
 }
 
 func restoreCommand(t Terminal) *cobra.Command {
-	r := restoring{ordering: ordering{asking: asking{Terminal: t}}}
+	r := restoring{submission: submission{asking: asking{Terminal: t}}}
 	cmd := &cobra.Command{
 		Use: "restore VM FILE|-", Short: "Replace a VM's disks with a backup, or create a VM from one",
 		Long: `Replaces the disks of a VM that is off with a backup, starts the VM, and resyncs its other copy. Nothing is

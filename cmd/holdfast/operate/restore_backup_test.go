@@ -161,7 +161,7 @@ func (d halfWritableDevice) WriteAt(b []byte, at int64) (int, error) {
 func TestBackupIsRestoredHalfway(t *testing.T) {
 	t.Parallel()
 	forceStart := func(g *diskGuest, on *daemontest.Member) {
-		answer, err := on.Daemon.Ask(g.t.Context(), model.Order{Kind: model.OrderForceStart, VM: g.number(), Node: on.Number()})
+		answer, err := on.Daemon.Ask(g.t.Context(), model.Command{Kind: model.CommandForceStart, VM: g.number(), Node: on.Number()})
 		require.NoError(g.t, err)
 		require.Equal(g.t, model.NoticeDone, answer.Kind)
 	}
@@ -234,7 +234,7 @@ func TestRestoreOutlastsAChangeOfItsVM(t *testing.T) {
 		_, _, code := holdfast(t, g.B.Socket, "restore", "db", backup, "--confirm", "db")
 		require.Equal(t, exitUnknown, code)
 
-		answer, err := g.A.Daemon.Ask(t.Context(), model.Order{Kind: model.OrderAddRecovery, VM: g.number(), Node: remote.Number(), Target: time.Minute})
+		answer, err := g.A.Daemon.Ask(t.Context(), model.Command{Kind: model.CommandAddRecovery, VM: g.number(), Node: remote.Number(), Target: time.Minute})
 		require.NoError(t, err)
 		require.Equal(t, model.NoticeDone, answer.Kind, answer.Detail)
 		devices.broken.Store(false)

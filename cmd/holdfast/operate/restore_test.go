@@ -105,7 +105,7 @@ func TestRestoreAndAnUncheckedStart(t *testing.T) {
 func testRestoreAndAnUncheckedStart(t *testing.T) {
 	g := stoppedGuest(t, "ha")
 	g.fill(g.image, "R", diskBlocks)
-	answer, err := g.W.Daemon.Ask(t.Context(), model.Order{Kind: model.OrderStart, VM: g.number()})
+	answer, err := g.W.Daemon.Ask(t.Context(), model.Command{Kind: model.CommandStart, VM: g.number()})
 	require.NoError(t, err)
 	require.Equal(t, model.NoticeDone, answer.Kind)
 	g.W.Await(func(s *v1.StatusResponse) bool { return len(find(s, "db").ChangedOn) > 0 })

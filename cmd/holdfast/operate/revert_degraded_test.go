@@ -205,7 +205,7 @@ func TestRestoreSparesWhatTheVMWritesDuringTheUpload(t *testing.T) {
 		succeeds(t, g.A, "start", "db")
 		g.writes(g.A, "D", diskBlocks)
 		// Unlike the command stop of this release, that of an earlier one does not cancel the restore.
-		answer, err := g.B.Daemon.Ask(t.Context(), model.Order{Kind: model.OrderStop, VM: id})
+		answer, err := g.B.Daemon.Ask(t.Context(), model.Command{Kind: model.CommandStop, VM: id})
 		require.NoError(t, err)
 		require.Equal(t, model.NoticeDone, answer.Kind, answer.Detail)
 		restoring.Wait()

@@ -228,7 +228,7 @@ func TestUpgradeInterruptedAndTwiceAtOnce(t *testing.T) {
 	})
 }
 
-func orderOf(t *testing.T, m *daemontest.Member, r *v1.DoRequest) *v1.DoResponse {
+func commandOf(t *testing.T, m *daemontest.Member, r *v1.DoRequest) *v1.DoResponse {
 	answer, err := daemontest.Client(m.Socket).Do(t.Context(), connect.NewRequest(r))
 	if !assert.NoError(t, err) {
 		return &v1.DoResponse{}
@@ -244,7 +244,7 @@ func restartOf(name string) *v1.DoRequest {
 func TestRestartDaemonChecksForItself(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
 		ms := startMachines(t)
-		require.Contains(t, orderOf(t, ms.A, restartOf("b")).Text, "already runs")
+		require.Contains(t, commandOf(t, ms.A, restartOf("b")).Text, "already runs")
 		ms.install("1.1", ms.all()...)
 
 		answer, err := ms.A.Daemon.Operators().Do(t.Context(), api.Giver{Name: "night-shift", Role: api.Operator}, restartOf("w"))
@@ -254,7 +254,7 @@ func TestRestartDaemonChecksForItself(t *testing.T) {
 		ms.mu.Lock()
 		ms.broken["b"] = errors.New("holdfastd --check failed: unknown key")
 		ms.mu.Unlock()
-		require.Contains(t, orderOf(t, ms.A, restartOf("b")).Text, "would not start: holdfastd --check failed: unknown key")
+		require.Contains(t, commandOf(t, ms.A, restartOf("b")).Text, "would not start: holdfastd --check failed: unknown key")
 		_, errs, code := holdfast(t, ms.A.Socket, "upgrade")
 		require.Equal(t, exitRefused, code, "before the witness is restarted")
 		require.Contains(t, errs, "unknown key")
@@ -263,11 +263,11 @@ func TestRestartDaemonChecksForItself(t *testing.T) {
 		ms.mu.Unlock()
 
 		holdfast(t, ms.A.Socket, "settings", "failure-detection=1s")
-		require.Contains(t, orderOf(t, ms.A, restartOf("b")).Next, "failure-detection=default")
+		require.Contains(t, commandOf(t, ms.A, restartOf("b")).Next, "failure-detection=default")
 		holdfast(t, ms.A.Socket, "settings", "failure-detection=default")
 
 		ms.W.Stop()
-		require.Equal(t, "NOT_PROTECTED", orderOf(t, ms.A, restartOf("b")).Code, "although nobody has missed w yet")
+		require.Equal(t, "NOT_PROTECTED", commandOf(t, ms.A, restartOf("b")).Code, "although nobody has missed w yet")
 		_, errs, code = holdfast(t, ms.A.Socket, "upgrade", "--within", "20s")
 		require.Equal(t, exitUnfinished, code)
 		require.Contains(t, errs, "Waiting: a cannot reach w.")
@@ -276,12 +276,12 @@ func TestRestartDaemonChecksForItself(t *testing.T) {
 		time.Sleep(settleTime)
 		require.Empty(t, ms.restarts())
 
-		var orders sync.WaitGroup
+		var commands sync.WaitGroup
 		codes := make([]string, 3)
 		for i, m := range ms.all() {
-			orders.Go(func() { codes[i] = orderOf(t, m, restartOf(m.Name())).Code })
+			commands.Go(func() { codes[i] = commandOf(t, m, restartOf(m.Name())).Code })
 		}
-		orders.Wait()
+		commands.Wait()
 		require.Subset(t, []string{"", "BUSY"}, codes)
 		require.GreaterOrEqual(t, strings.Count(strings.Join(codes, " "), "BUSY"), 2)
 		time.Sleep(settleTime) // for the one that may have won

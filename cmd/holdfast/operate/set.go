@@ -11,7 +11,7 @@ import (
 )
 
 func setCommand(t Terminal) *cobra.Command {
-	o := ordering{asking: asking{Terminal: t}}
+	o := submission{asking: asking{Terminal: t}}
 	keys, help := api.Settings(&v1.Set{})
 	cmd := &cobra.Command{
 		Use: "set NAME KEY=VALUE...", Short: "Change a setting of a VM, host or group",

@@ -29,7 +29,7 @@ command change together or not at all. The value default removes a key. The pass
 and shown as (set); give them with --from-file, so that they stay out of the shell's history.` + poolKeysHelp
 
 func settingsCommand(t Terminal) *cobra.Command {
-	o := ordering{asking: asking{Terminal: t}}
+	o := submission{asking: asking{Terminal: t}}
 	var files []string
 	var all bool
 	cmd := &cobra.Command{
@@ -50,7 +50,7 @@ func settingsCommand(t Terminal) *cobra.Command {
 					return err
 				}
 			}
-			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Settings{Settings: s}})
+			return o.submit(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Settings{Settings: s}})
 		},
 	}
 	o.flags(cmd)

@@ -18,7 +18,7 @@ func snapshotCommand(t Terminal) *cobra.Command {
 }
 
 func snapshotTakeCommand(t Terminal) *cobra.Command {
-	o, take := ordering{asking: asking{Terminal: t}}, &v1.TakeSnapshot{}
+	o, take := submission{asking: asking{Terminal: t}}, &v1.TakeSnapshot{}
 	var expire string
 	cmd := &cobra.Command{
 		Use: "take VM [SNAPSHOT]", Short: "Keep a VM's disks as they are now",
@@ -34,7 +34,7 @@ Without a name, the snapshot is named after its time. --dry-run shows the space 
 					return err
 				}
 			}
-			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_TakeSnapshot{TakeSnapshot: take}})
+			return o.submit(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_TakeSnapshot{TakeSnapshot: take}})
 		},
 	}
 	o.flags(cmd)
@@ -65,7 +65,7 @@ func parseExpiry(text string) (*uint32, error) {
 }
 
 func snapshotRevertCommand(t Terminal) *cobra.Command {
-	o, revert := ordering{asking: asking{Terminal: t}}, &v1.RevertSnapshot{}
+	o, revert := submission{asking: asking{Terminal: t}}, &v1.RevertSnapshot{}
 	var confirm string
 	var timeout time.Duration
 	cmd := &cobra.Command{
@@ -97,7 +97,7 @@ Confirm by typing the VM's name, or with --confirm VM.`,
 }
 
 func snapshotDeleteCommand(t Terminal) *cobra.Command {
-	o, remove := ordering{asking: asking{Terminal: t}}, &v1.DeleteSnapshot{}
+	o, remove := submission{asking: asking{Terminal: t}}, &v1.DeleteSnapshot{}
 	var confirm string
 	cmd := &cobra.Command{
 		Use: "delete VM [SNAPSHOT]", Short: "Delete a snapshot, or all snapshots of a VM",

@@ -13,7 +13,7 @@ import (
 const longestShutdown = 24 * time.Hour
 
 func stopCommand(t Terminal) *cobra.Command {
-	o := ordering{asking: asking{Terminal: t}}
+	o := submission{asking: asking{Terminal: t}}
 	var timeout time.Duration
 	cmd := &cobra.Command{
 		Use: "stop VM", Short: "Shut a VM down and keep it off",
@@ -32,7 +32,7 @@ keeps waiting.`,
 			if r.ShutdownSeconds, err = shutdownSeconds(cmd, timeout); err != nil {
 				return err
 			}
-			return o.order(cmd.Context(), r)
+			return o.submit(cmd.Context(), r)
 		},
 	}
 	o.flags(cmd)

@@ -18,7 +18,7 @@ The members carry the update out themselves, so neither Ctrl-C nor the reboot of
 "holdfast status" shows how far it is. After it has stopped, repeat the command to continue.`
 
 func updateCommand(t Terminal) *cobra.Command {
-	o, update := ordering{asking: asking{Terminal: t}}, &v1.Update{}
+	o, update := submission{asking: asking{Terminal: t}}, &v1.Update{}
 	cmd := &cobra.Command{
 		Use: "update [MEMBER...]", Short: "Install updates and reboot the members in turn, while the VMs keep running", Long: updateHelp,
 		Example: "  holdfast update --dry-run\n  holdfast update\n  holdfast update --kit holdfast-0.2.0.iso",
@@ -31,7 +31,7 @@ func updateCommand(t Terminal) *cobra.Command {
 					return err
 				}
 			}
-			return o.order(cmd.Context(), r)
+			return o.submit(cmd.Context(), r)
 		},
 	}
 	o.flags(cmd)

@@ -37,13 +37,13 @@ const (
 
 // upgrading is the command upgrade.
 type upgrading struct {
-	ordering
+	submission
 	only     string // the member that was named
 	progress statusLine
 }
 
 func upgradeCommand(t Terminal) *cobra.Command {
-	u := upgrading{ordering: ordering{asking: asking{Terminal: t}}, progress: statusLine{Terminal: t}}
+	u := upgrading{submission: submission{asking: asking{Terminal: t}}, progress: statusLine{Terminal: t}}
 	cmd := &cobra.Command{
 		Use: "upgrade [MEMBER]", Short: "Restart the members in turn, so that they run the installed version", Long: upgradeHelp,
 		Example: "  holdfast upgrade --dry-run\n  holdfast upgrade",
@@ -113,7 +113,7 @@ func (u *upgrading) check(ctx context.Context, p *upgradePlan) (*v1.DoResponse, 
 	case len(p.pending) == 0:
 		return nil, nil
 	}
-	answer, err := u.orderRestart(ctx, p.pending[0].name, true)
+	answer, err := u.submitRestart(ctx, p.pending[0].name, true)
 	if err != nil || answer.State == v1.DoResponse_POSSIBLE {
 		return nil, u.failed(ctx, err)
 	}
@@ -160,7 +160,7 @@ func (u *upgrading) restartOne(ctx context.Context, s upgradeStep) (*v1.DoRespon
 	if s.problem != "" {
 		return refusedHere("FAILED", "The daemon that is installed on "+s.name+" would not start: "+s.problem+".", ""), nil
 	}
-	answer, err := u.orderRestart(ctx, s.name, false)
+	answer, err := u.submitRestart(ctx, s.name, false)
 	switch {
 	case err != nil || answer.State == v1.DoResponse_ACCEPTED: // the next look tells what became of it
 		return &v1.DoResponse{State: v1.DoResponse_NOT_KNOWN, Text: "The restart of " + s.name + " was not confirmed."}, ctx.Err()
@@ -170,9 +170,9 @@ func (u *upgrading) restartOne(ctx context.Context, s upgradeStep) (*v1.DoRespon
 	return answer, nil
 }
 
-func (u *upgrading) orderRestart(ctx context.Context, name string, dryRun bool) (*v1.DoResponse, error) {
-	order := &v1.DoRequest_RestartDaemon{RestartDaemon: &v1.AboutMember{Member: name}}
-	answer, err := u.client().Do(ctx, connect.NewRequest(&v1.DoRequest{Order: order, DryRun: dryRun, WithinSeconds: 45}))
+func (u *upgrading) submitRestart(ctx context.Context, name string, dryRun bool) (*v1.DoResponse, error) {
+	command := &v1.DoRequest_RestartDaemon{RestartDaemon: &v1.AboutMember{Member: name}}
+	answer, err := u.client().Do(ctx, connect.NewRequest(&v1.DoRequest{Order: command, DryRun: dryRun, WithinSeconds: 45}))
 	if err != nil {
 		return nil, err
 	}
@@ -221,7 +221,7 @@ func (u *upgrading) freshStatus(ctx context.Context) (*v1.StatusResponse, error)
 	if err != nil || memberNamed(s, s.By) == nil { // it has left the pool
 		return s, err
 	}
-	answer, err := u.orderRestart(ctx, s.By, true)
+	answer, err := u.submitRestart(ctx, s.By, true)
 	if err != nil {
 		return nil, u.failed(ctx, err)
 	}

@@ -12,7 +12,7 @@ import (
 )
 
 // complete waits for the effect of a command that was answered, and prints the outcome.
-func (o *ordering) complete(ctx context.Context, r *v1.DoRequest, answer *v1.DoResponse) error {
+func (o *submission) complete(ctx context.Context, r *v1.DoRequest, answer *v1.DoResponse) error {
 	if answer.State != v1.DoResponse_DONE || o.noWait || o.dryRun {
 		return o.finish(answer)
 	}
@@ -59,7 +59,7 @@ func exitCodeOf(r *v1.DoRequest, op *v1.Operation) (code int, final bool) {
 }
 
 // follow shows the progress of a command's operation, and each of its to-dos once. It returns nil if there is nothing to wait for.
-func (o *ordering) follow(ctx context.Context, r *v1.DoRequest, answer *v1.DoResponse) (*v1.Operation, error) {
+func (o *submission) follow(ctx context.Context, r *v1.DoRequest, answer *v1.DoResponse) (*v1.Operation, error) {
 	progress, told := statusLine{Terminal: o.Terminal}, map[string]bool{"": true}
 	ctx, observe, stop := o.watchShutdown(ctx)
 	defer stop()
@@ -89,7 +89,7 @@ func (o *ordering) follow(ctx context.Context, r *v1.DoRequest, answer *v1.DoRes
 }
 
 // reach waits for something in the status that no command of this program has caused, and shows the progress.
-func (o *ordering) reach(ctx context.Context, until func(*v1.StatusResponse) (done bool, progress string)) error {
+func (o *submission) reach(ctx context.Context, until func(*v1.StatusResponse) (done bool, progress string)) error {
 	client, request, progress := o.client(), &v1.WaitRequest{WithinSeconds: 1}, statusLine{Terminal: o.Terminal}
 	for {
 		r, err := client.Wait(ctx, connect.NewRequest(request))
@@ -106,7 +106,7 @@ func (o *ordering) reach(ctx context.Context, until func(*v1.StatusResponse) (do
 	}
 }
 
-func (o *ordering) stopWaiting(ctx context.Context, err error, progress statusLine) error {
+func (o *submission) stopWaiting(ctx context.Context, err error, progress statusLine) error {
 	if o.Watched && progress.shown != "" {
 		fmt.Fprintln(o.Err) // an error must not continue the line of the progress
 	}

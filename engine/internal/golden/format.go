@@ -72,7 +72,7 @@ func Notice(n *model.Notice) string {
 	field(&b, "node", uint64(n.Node))
 	field(&b, "gen", uint64(n.Gen))
 	field(&b, "epoch", uint64(n.Epoch))
-	field(&b, "order", n.Order)
+	field(&b, "order", n.Command)
 	field(&b, "number", uint64(n.Number))
 	if n.Code != model.CodeNone {
 		b.WriteString(" " + n.Code.String())

@@ -89,7 +89,7 @@ func (c *Contract) begin(m *scenarios.Moment, f *faults.Fault) {
 	case faults.SaveDisk, faults.Override, faults.ForceStart, faults.DiskCorrupt, faults.ClearFaults, faults.FailOver, faults.TestFailOver,
 		faults.MTBF, faults.Clone:
 		return
-	case faults.Migrate, faults.SetLevel, faults.HandOver, faults.OrderVM, faults.ReplaceHome, faults.JoinHost, faults.LeaveHost,
+	case faults.Migrate, faults.SetLevel, faults.HandOver, faults.CommandVM, faults.ReplaceHome, faults.JoinHost, faults.LeaveHost,
 		faults.FailBack, faults.AddRecovery, faults.RemoveRecovery:
 		// How long what they lead to goes on is seen in the world: see stirred and Redundant.
 		w.until = m.At + c.settle()

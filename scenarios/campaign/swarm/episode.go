@@ -27,7 +27,7 @@ func (d *drawer) episodes() {
 		from += d.Duration(gap/4, gap+gap*3/4).Round(time.Millisecond)
 	}
 	if d.shape == distant && d.lateVM() != nil { // what it finds there is the question
-		d.place(at(d.instant(calm, d.script.Run/2)), d.orderVM())
+		d.place(at(d.instant(calm, d.script.Run/2)), d.commandVM())
 	}
 	for len(d.script.Actions) < 3 {
 		d.episode(d.instant(calm, d.script.Run-calm))

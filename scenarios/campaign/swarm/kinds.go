@@ -90,7 +90,7 @@ var table = []weighted{
 	{kind: faults.JoinHost, weight: 3, draw: (*drawer).joinHost, fits: larger},
 	{kind: faults.LeaveHost, weight: 3, draw: (*drawer).leaveHost, fits: larger},
 	{kind: faults.ReplaceHome, weight: 3, draw: (*drawer).replaceHome, fits: larger},
-	{kind: faults.OrderVM, weight: 6, draw: (*drawer).orderVM, fits: func(d *drawer) bool { return d.lateVM() != nil }},
+	{kind: faults.CommandVM, weight: 6, draw: (*drawer).commandVM, fits: func(d *drawer) bool { return d.lateVM() != nil }},
 	{kind: faults.StorageCut, weight: 5, draw: (*drawer).storageCut, fits: onShared},
 	{kind: faults.WatchdogDrift, weight: 3, draw: (*drawer).watchdogDrift, fits: onShared},
 	{kind: faults.HandOver, weight: 3, draw: (*drawer).handOver, fits: onShared},

@@ -96,7 +96,7 @@ func (d *drawer) lateVM() *script.VM {
 	return nil
 }
 
-func (d *drawer) orderVM() []part { return one(fault{Kind: faults.OrderVM, VM: d.lateVM().Name}) }
+func (d *drawer) commandVM() []part { return one(fault{Kind: faults.CommandVM, VM: d.lateVM().Name}) }
 
 func (d *drawer) handOver() []part { return one(fault{Kind: faults.HandOver, VM: d.sharedVM().Name}) }
 

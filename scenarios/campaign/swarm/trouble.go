@@ -112,18 +112,18 @@ func (d *drawer) renew(from time.Duration) {
 // interrupt is something that goes wrong right after an operator's order: as it is decided, or on the way that follows.
 func (d *drawer) interrupt(from time.Duration) {
 	vm := d.anyVM()
-	var orders [][]part
+	var commands [][]part
 	for _, w := range d.mix {
 		switch w.kind {
-		case faults.SetLevel, faults.Maintain, faults.JoinHost, faults.LeaveHost, faults.ReplaceHome, faults.HandOver, faults.OrderVM:
-			orders = append(orders, w.draw(d))
+		case faults.SetLevel, faults.Maintain, faults.JoinHost, faults.LeaveHost, faults.ReplaceHome, faults.HandOver, faults.CommandVM:
+			commands = append(commands, w.draw(d))
 		}
 	}
-	order := one(fault{Kind: faults.Migrate, VM: vm.Name})
-	if len(orders) > 0 && d.Chance(2, 3) {
-		order = orders[d.Int(0, len(orders)-1)]
+	command := one(fault{Kind: faults.Migrate, VM: vm.Name})
+	if len(commands) > 0 && d.Chance(2, 3) {
+		command = commands[d.Int(0, len(commands)-1)]
 	}
-	d.place(at(from), order)
+	d.place(at(from), command)
 	if d.Chance(1, 2) {
 		d.place(at(from+d.magnitude(time.Millisecond, time.Second)), d.fault())
 	} else {

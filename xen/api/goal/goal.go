@@ -34,68 +34,68 @@ const (
 
 // Of returns the goal of a command that was answered with DONE, or nil if that answer already means its effect.
 func Of(r *v1.DoRequest, answer *v1.DoResponse) Goal {
-	switch order := r.Order.(type) {
+	switch command := r.Order.(type) {
 	case *v1.DoRequest_Protect:
-		return aboutVM(order.Protect, protectedAt(order.Protect.Level))
+		return aboutVM(command.Protect, protectedAt(command.Protect.Level))
 	case *v1.DoRequest_ProtectGuest:
-		return aboutVM(order.ProtectGuest, protectedAt(order.ProtectGuest.Level))
+		return aboutVM(command.ProtectGuest, protectedAt(command.ProtectGuest.Level))
 	case *v1.DoRequest_ProtectShared:
-		return aboutVM(order.ProtectShared, protectedAt(order.ProtectShared.Level))
+		return aboutVM(command.ProtectShared, protectedAt(command.ProtectShared.Level))
 	case *v1.DoRequest_CreateVm:
-		return aboutVM(order.CreateVm, established)
+		return aboutVM(command.CreateVm, established)
 	case *v1.DoRequest_CloneVm:
-		return aboutVM(&v1.AboutVM{Vm: order.CloneVm.GetAs().GetName()}, established)
+		return aboutVM(&v1.AboutVM{Vm: command.CloneVm.GetAs().GetName()}, established)
 	case *v1.DoRequest_ImportVm:
-		if order.ImportVm.Folder != "" && !order.ImportVm.Cancel {
-			return aboutVM(order.ImportVm, established)
+		if command.ImportVm.Folder != "" && !command.ImportVm.Cancel {
+			return aboutVM(command.ImportVm, established)
 		}
 	case *v1.DoRequest_Restore:
-		return aboutVM(order.Restore, restored)
+		return aboutVM(command.Restore, restored)
 	case *v1.DoRequest_RevertSnapshot:
-		return aboutVM(order.RevertSnapshot, reverted)
+		return aboutVM(command.RevertSnapshot, reverted)
 	case *v1.DoRequest_RestoreBackup:
-		if as := order.RestoreBackup.As; as != nil {
+		if as := command.RestoreBackup.As; as != nil {
 			return aboutVM(&v1.AboutVM{Vm: as.Name}, established)
 		}
-		return aboutVM(order.RestoreBackup, restored)
+		return aboutVM(command.RestoreBackup, restored)
 	case *v1.DoRequest_Start:
-		return aboutVM(order.Start, started)
+		return aboutVM(command.Start, started)
 	case *v1.DoRequest_KeepCopy:
-		return aboutVM(order.KeepCopy, started)
+		return aboutVM(command.KeepCopy, started)
 	case *v1.DoRequest_ForceStart:
-		return aboutVM(order.ForceStart, started)
+		return aboutVM(command.ForceStart, started)
 	case *v1.DoRequest_Stop:
-		return aboutVM(order.Stop, stopped(r.UntilBoot))
+		return aboutVM(command.Stop, stopped(r.UntilBoot))
 	case *v1.DoRequest_Configure:
-		if order.Configure.Restart {
-			return aboutVM(order.Configure, restarted(resultOf(answer)))
+		if command.Configure.Restart {
+			return aboutVM(command.Configure, restarted(resultOf(answer)))
 		}
 	case *v1.DoRequest_Grow:
-		return aboutVM(order.Grow, grown)
+		return aboutVM(command.Grow, grown)
 	case *v1.DoRequest_MoveCopy:
-		return aboutVM(order.MoveCopy, copiedTo(order.MoveCopy.To))
+		return aboutVM(command.MoveCopy, copiedTo(command.MoveCopy.To))
 	case *v1.DoRequest_AddRecovery:
-		return aboutVM(order.AddRecovery, recoverable)
+		return aboutVM(command.AddRecovery, recoverable)
 	case *v1.DoRequest_FailOver:
-		return aboutVM(order.FailOver, failedOver)
+		return aboutVM(command.FailOver, failedOver)
 	case *v1.DoRequest_FailBack:
-		return aboutVM(order.FailBack, failedBack)
+		return aboutVM(command.FailBack, failedBack)
 	case *v1.DoRequest_Maintain:
-		return withQuorum(evacuated(order.Maintain.Member, r.UntilBoot))
+		return withQuorum(evacuated(command.Maintain.Member, r.UntilBoot))
 	case *v1.DoRequest_RestartDaemon:
-		return withQuorum(upgraded(order.RestartDaemon.Member))
+		return withQuorum(upgraded(command.RestartDaemon.Member))
 	case *v1.DoRequest_Update, *v1.DoRequest_RebootMember, *v1.DoRequest_AddLink:
 		if !r.GetUpdate().GetCancel() {
 			return withQuorum(rolledOut(answer.GetRevision()))
 		}
 	case *v1.DoRequest_Drill:
-		return withQuorum(drilled(order.Drill.Member, r.Expect))
+		return withQuorum(drilled(command.Drill.Member, r.Expect))
 
 	// The loss of quorum is a part of these effects: a member that has left has none, and neither has a pool that powers off.
 	case *v1.DoRequest_Leave:
-		return left(order.Leave.Member)
+		return left(command.Leave.Member)
 	case *v1.DoRequest_PowerDown:
-		if order.PowerDown.Cancel {
+		if command.PowerDown.Cancel {
 			return withQuorum(poweredUp)
 		}
 		return poweredDown

@@ -123,7 +123,7 @@ func (r *reporter) inPowerDown() bool { return r.cfg.PowerDown != nil && r.cfg.P
 // IsFailedMigration reports whether a notice says that a live migration which no order waits for has failed, and will be tried again.
 func IsFailedMigration(n *node.Node, notice *model.Notice) bool {
 	members := n.Pool().Members()
-	return notice.Kind == model.NoticeRefused && notice.Code == model.CodeFailed && notice.VM != 0 && notice.Order == 0 &&
+	return notice.Kind == model.NoticeRefused && notice.Code == model.CodeFailed && notice.VM != 0 && notice.Command == 0 &&
 		(members.Maintenance | members.Leaving).Has(n.Self())
 }
 

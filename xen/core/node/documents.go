@@ -114,19 +114,19 @@ func (r *reader) Read(key model.DocumentKey, v any) bool {
 }
 
 // Write returns the order that replaces the present revision of a document.
-func (n *Node) Write(key model.DocumentKey, v any) model.Order {
-	order := Create(key, v)
-	order.Revision = n.Pool().Document(key).Revision
-	return order
+func (n *Node) Write(key model.DocumentKey, v any) model.Command {
+	command := Create(key, v)
+	command.Revision = n.Pool().Document(key).Revision
+	return command
 }
 
 // Create returns the order that writes a document if it does not exist yet.
-func Create(key model.DocumentKey, v any) model.Order {
+func Create(key model.DocumentKey, v any) model.Command {
 	text, err := json.Marshal(v)
 	if err != nil {
 		panic(err) // documents are plain data
 	}
-	return model.Order{Kind: model.OrderDocument, Node: key.Node, VM: key.VM, Number: key.Number, Data: string(text)}
+	return model.Command{Kind: model.CommandDocument, Node: key.Node, VM: key.VM, Number: key.Number, Data: string(text)}
 }
 
 // Definition returns how a VM's domain is created.

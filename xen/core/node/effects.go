@@ -164,7 +164,7 @@ func (n *Node) notify(notice *model.Notice) {
 	if notice.Kind != model.NoticeDocument {
 		n.Log().Info(notice.Kind.String(), "vm", n.VMName(notice.VM), "member", n.MemberName(notice.Node),
 			"detail", notice.Detail, "gen", notice.Gen.String(), "epoch", notice.Epoch)
-		if notice.Order != 0 {
+		if notice.Command != 0 {
 			n.answer(notice)
 			return
 		}

@@ -35,7 +35,7 @@ func TestWaitingPanicsInTheLoop(t *testing.T) {
 	for name, wait := range map[string]func(){
 		"Post":     func() { n.Post(func() {}) },
 		"Do":       func() { _ = n.Do(func() {}) },
-		"Ask":      func() { _, _ = n.Ask(t.Context(), model.Order{}) },
+		"Ask":      func() { _, _ = n.Ask(t.Context(), model.Command{}) },
 		"Snapshot": func() { _, _ = n.Snapshot() },
 		"Sleep":    func() { n.Sleep(0) },
 	} {
@@ -54,7 +54,7 @@ func TestSnapshotDoesNotFollowThePool(t *testing.T) {
 		time.Sleep(time.Minute) // for the election
 		key := model.DocumentKey{VM: 1, Number: node.DocumentDefinition}
 		rename := func(name string) *node.Snapshot {
-			require.NoError(t, n.Rewrite(t.Context(), func() (model.Order, error) { return n.Write(key, hypervisor.Definition{Name: name}), nil }))
+			require.NoError(t, n.Rewrite(t.Context(), func() (model.Command, error) { return n.Write(key, hypervisor.Definition{Name: name}), nil }))
 			s, err := n.Snapshot()
 			require.NoError(t, err)
 			return s

@@ -28,9 +28,9 @@ func (n *Node) Decides() bool                                { return n.Engine()
 func (n *Node) DecidesWithout(lost model.NodeID) bool        { return n.Engine().DecidesWithout(lost) }
 func (n *Node) Diverged(id model.VMID) model.NodeSet         { return n.Engine().Diverged(id) }
 func (n *Node) Follows(vm model.VMID) uint64                 { return n.Engine().Follows(vm) }
-func (n *Node) Judge(o *model.Order) (model.Code, string)    { return n.Engine().Judge(o) }
+func (n *Node) Judge(o *model.Command) (model.Code, string)  { return n.Engine().Judge(o) }
 func (n *Node) Leader() model.NodeID                         { return n.Engine().Leader() }
-func (n *Node) Moot(o *model.Order) bool                     { return n.Engine().Moot(o) }
+func (n *Node) Moot(o *model.Command) bool                   { return n.Engine().Moot(o) }
 func (n *Node) Moving(vm model.VMID) model.Move              { return n.Engine().Moving(vm) }
 func (n *Node) Oldest(vm model.VMID) uint64                  { return n.Engine().Oldest(vm) }
 func (n *Node) OnlyCopyStale(id model.VMID) bool             { return n.Engine().OnlyCopyStale(id) }

@@ -88,12 +88,12 @@ func (*holdfast) Events(ctx context.Context, p *Pool, machine string) ([]*v1.Eve
 }
 
 func (*holdfast) Takes(f *faults.Fault) error {
-	_, err := orderOf(f)
+	_, err := commandOf(f)
 	return err
 }
 
-// orderOf returns the command with which an operator gives an order.
-func orderOf(f *faults.Fault) (string, error) {
+// commandOf returns the command with which an operator gives an order.
+func commandOf(f *faults.Fault) (string, error) {
 	switch f.Kind {
 	case faults.Migrate:
 		if f.Move != faults.MoveAbsent {
@@ -114,9 +114,9 @@ func orderOf(f *faults.Fault) (string, error) {
 	return "", errors.New("the driver does not give that order")
 }
 
-// Order gives it where a majority is heard. That it is refused is an answer, which the script's expectations judge.
-func (*holdfast) Order(ctx context.Context, p *Pool, f *faults.Fault) error {
-	command, err := orderOf(f)
+// Submit gives it where a majority is heard. That it is refused is an answer, which the script's expectations judge.
+func (*holdfast) Submit(ctx context.Context, p *Pool, f *faults.Fault) error {
+	command, err := commandOf(f)
 	if err != nil {
 		return err
 	}

@@ -26,8 +26,8 @@ type insider interface {
 	At(ctx context.Context, p *Pool, machine string, stage script.Stage, nth int, there func()) error
 	// Events returns what the daemon of a machine has told, the oldest first.
 	Events(ctx context.Context, p *Pool, machine string) ([]*v1.Event, error)
-	// Order gives an order, with the names of the lab's machines, and returns when the pool has decided about it.
-	Order(ctx context.Context, p *Pool, f *faults.Fault) error
+	// Submit gives an order, with the names of the lab's machines, and returns when the pool has decided about it.
+	Submit(ctx context.Context, p *Pool, f *faults.Fault) error
 }
 
 // monitored is a driver with metrics. They cost hosts much less than its tools do.
@@ -207,8 +207,8 @@ func (r *run) promoted() (n int, told bool) {
 	return n, told
 }
 
-// order has an operator give an order.
-func (r *run) order(ctx context.Context, f faults.Fault, hosts []string) error {
+// submit has an operator give an order.
+func (r *run) submit(ctx context.Context, f faults.Fault, hosts []string) error {
 	if len(hosts) == 1 {
 		f.Member = faults.Named(hosts[0])
 	}
@@ -220,13 +220,13 @@ func (r *run) order(ctx context.Context, f faults.Fault, hosts []string) error {
 		r.script.VMs[0].Moves != faults.MoveLive {
 		f.Move = faults.MoveShutdown // the script expects a boot, and the lab's guest could migrate live
 	}
-	if err := r.driver.(insider).Order(ctx, r.pool, &f); err != nil {
+	if err := r.driver.(insider).Submit(ctx, r.pool, &f); err != nil {
 		return err
 	}
 	if f.Kind == faults.Maintain && f.For > 0 {
 		resume := faults.Fault{Kind: faults.Resume, Member: f.Member}
 		r.later(r.now()+f.For, func(ctx context.Context) {
-			if err := r.driver.(insider).Order(ctx, r.pool, &resume); err != nil && ctx.Err() == nil {
+			if err := r.driver.(insider).Submit(ctx, r.pool, &resume); err != nil && ctx.Err() == nil {
 				r.fail("crash", "%s: %v", resume, err)
 			}
 		})

@@ -25,10 +25,10 @@ type fakeInsider struct {
 	fakeDriver
 	never script.Stage
 
-	mu     sync.Mutex
-	events []*v1.Event
-	orders []string
-	asked  int
+	mu       sync.Mutex
+	events   []*v1.Event
+	commands []string
+	asked    int
 }
 
 func (*fakeInsider) Halts(script.Stage) error  { return nil }
@@ -61,8 +61,8 @@ func (f *fakeInsider) Events(_ context.Context, _ *Pool, machine string) ([]*v1.
 	return f.events, nil
 }
 
-func (f *fakeInsider) Order(_ context.Context, _ *Pool, order *faults.Fault) error {
-	f.orders = append(f.orders, order.String())
+func (f *fakeInsider) Submit(_ context.Context, _ *Pool, command *faults.Fault) error {
+	f.commands = append(f.commands, command.String())
 	return nil
 }
 
@@ -83,7 +83,7 @@ expect converged within 5s
 `)
 	require.Equal(t, reports.Pass, result.Scenario.Outcome, result.Scenario.Failures)
 	require.Equal(t, []string{"pause a", "unpause a"}, l.acts)
-	require.Equal(t, []string{"migrate vm", "maintain a for 100ms", "resume a"}, d.orders)
+	require.Equal(t, []string{"migrate vm", "maintain a for 100ms", "resume a"}, d.commands)
 }
 
 func TestStageThatNeverComes(t *testing.T) {

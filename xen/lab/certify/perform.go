@@ -31,7 +31,7 @@ func (r *run) perform(ctx context.Context, f faults.Fault, hosts []string) error
 		return nil
 	}
 	if f.Kind.Class() == faults.ClassOperator {
-		return r.order(ctx, f, hosts)
+		return r.submit(ctx, f, hosts)
 	}
 	if f.Kind == faults.HangVM || f.Kind == faults.CrashVM {
 		hosts = []string{r.observer.primary()}

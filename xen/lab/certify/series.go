@@ -108,7 +108,7 @@ func (q *Series) end(err error) error {
 func (r *run) inherit(ctx context.Context, l *legacy) error {
 	r.setPace(l.calm)
 	r.note("this is script %d on the same pool; its host %s is the lab's %s", l.scripts+1, r.name(l.home), l.home)
-	if err := r.driver.(insider).Order(ctx, r.pool, &faults.Fault{Kind: faults.ClearFaults}); err != nil {
+	if err := r.driver.(insider).Submit(ctx, r.pool, &faults.Fault{Kind: faults.ClearFaults}); err != nil {
 		return fmt.Errorf("the pool of the script before takes no order: %w", err)
 	}
 	return nil

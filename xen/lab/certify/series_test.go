@@ -56,7 +56,7 @@ func TestTheNextScriptBeginsWhereTheGuestIs(t *testing.T) {
 	require.Equal(t, reports.Pass, q.loseA(t))
 	require.Len(t, q.labs, 1)
 	require.Equal(t, []string{"off a", "on a", "off b", "on b"}, q.labs[0].acts)
-	require.Equal(t, []string{"clear-faults"}, d.orders)
+	require.Equal(t, []string{"clear-faults"}, d.commands)
 }
 
 func TestAPoolThatLostSomethingIsNotUsedAgain(t *testing.T) {

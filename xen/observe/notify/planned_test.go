@@ -163,8 +163,8 @@ func TestStartDelayIsQuietUntilItIsOverdue(t *testing.T) {
 		p.A.Boot, p.B.Boot = "next", "next"
 		p.A.PowerOn()
 		p.A.Await(func(s *v1.StatusResponse) bool { return s.PowerDown.GetPhase() == v1.PowerDownState_AWAITING_HOSTS })
-		for vm, order := range map[string]string{"dns": "1", "db": "2"} {
-			policy := map[string]string{"start-order": order, "start-delay": "2m"}
+		for vm, command := range map[string]string{"dns": "1", "db": "2"} {
+			policy := map[string]string{"start-order": command, "start-delay": "2m"}
 			done(t, p.A, &v1.DoRequest{Order: &v1.DoRequest_Set{Set: &v1.Set{Name: vm, Policy: policy}}})
 		}
 		p.B.PowerOn()

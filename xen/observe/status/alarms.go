@@ -90,7 +90,7 @@ func (r *Reporter) Run() {
 // publishAlarms writes this host's alarms to the control log if they have changed. It must not be called in the loop.
 func (r *Reporter) publishAlarms() {
 	n := r.node
-	var write model.Order
+	var write model.Command
 	if n.Do(func() {
 		stored := hostAlarms{}
 		n.Read(alarmsKey(n.Self()), &stored)

@@ -46,7 +46,7 @@ func (r *Reporter) restoreBootFailures() {
 // publishBootFailures writes this host's errors to the control log, before its alarms get there. It must not be called in the loop.
 func (r *Reporter) publishBootFailures() {
 	n := r.node
-	var writes []model.Order
+	var writes []model.Command
 	if n.Do(func() {
 		for _, c := range n.Pool().VMs() {
 			why, stored := r.bootFailureHere(c.VM), bootFailures{}

@@ -101,10 +101,10 @@ func (c *catalogue) remove(id string) {
 func (l *Library) update(ctx context.Context, change func(*catalogue) error) error {
 	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
 	defer cancel()
-	return l.node.Rewrite(ctx, func() (model.Order, error) {
+	return l.node.Rewrite(ctx, func() (model.Command, error) {
 		c := readCatalogue(l.node)
 		if err := change(c); err != nil {
-			return model.Order{}, err
+			return model.Command{}, err
 		}
 		return l.node.Write(catalogueKey, c), l.requireQuorum()
 	})

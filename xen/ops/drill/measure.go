@@ -290,7 +290,7 @@ func (m *measurement) store(ctx context.Context) error {
 		return nil
 	}
 	report := proto.CloneOf(m.report)
-	err := m.node.Rewrite(ctx, func() (model.Order, error) { return m.node.Write(reportKey, encode(report)), nil })
+	err := m.node.Rewrite(ctx, func() (model.Command, error) { return m.node.Write(reportKey, encode(report)), nil })
 	if err == nil {
 		m.stored = report
 	}

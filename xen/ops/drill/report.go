@@ -93,15 +93,15 @@ func (r *Runner) Last() *v1.Drill {
 
 // abandon returns the next order that closes a drill which an earlier daemon of this member has left running, or a zero one. It is for
 // the loop.
-func (r *Runner) abandon() model.Order {
+func (r *Runner) abandon() model.Command {
 	report := r.stored()
 	if report.GetState() != v1.Drill_RUNNING || report.By != r.node.SelfName() || r.running.Load() {
-		return model.Order{}
+		return model.Command{}
 	}
 	label := func(m settings.Mute) bool { return m.Name == report.Host && m.Kind == settings.Drill }
 	if slices.ContainsFunc(settings.Mutes(r.node, time.Now()), label) { // it would have a real failure called a drill
-		if order, err := settings.MuteOrder(r.node, settings.Mute{Name: report.Host, Kind: settings.Drill}, time.Now()); err == nil {
-			return order
+		if command, err := settings.MuteCommand(r.node, settings.Mute{Name: report.Host, Kind: settings.Drill}, time.Now()); err == nil {
+			return command
 		}
 	}
 	report = proto.CloneOf(report)

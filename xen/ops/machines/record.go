@@ -138,10 +138,10 @@ const storeTimeout = 30 * time.Second
 func (s *Service) advance(ctx context.Context, seen *record, change func(*record)) error {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	return s.node.Rewrite(ctx, func() (model.Order, error) {
+	return s.node.Rewrite(ctx, func() (model.Command, error) {
 		r := readRecord(s.node)
 		if r.position() != seen.position() {
-			return model.Order{}, errSuperseded
+			return model.Command{}, errSuperseded
 		}
 		change(&r)
 		return s.node.Write(recordKey, r), nil

@@ -131,10 +131,10 @@ var errSame = errors.New("the report has not changed")
 // changeReport writes this member's report if change, which runs in the loop, alters it.
 func (s *Service) changeReport(ctx context.Context, change func(*report)) error {
 	n := s.node
-	err := n.Rewrite(ctx, func() (model.Order, error) {
+	err := n.Rewrite(ctx, func() (model.Command, error) {
 		r := readReport(n, n.Self())
 		if change(&r); reflect.DeepEqual(r, readReport(n, n.Self())) {
-			return model.Order{}, errSame
+			return model.Command{}, errSame
 		}
 		return n.Write(reportKey(n.Self()), r), nil
 	})

@@ -302,9 +302,9 @@ func (s *Service) begin(ctx context.Context, r record, last position) error {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	r.Time = time.Now().UTC()
-	return decided(s.node.Rewrite(ctx, func() (model.Order, error) {
+	return decided(s.node.Rewrite(ctx, func() (model.Command, error) {
 		if now := readRecord(s.node); now.position() != last {
-			return model.Order{}, errSuperseded
+			return model.Command{}, errSuperseded
 		}
 		return s.node.Write(recordKey, r), nil
 	}))
@@ -335,10 +335,10 @@ func (s *Service) PlanCancel() (*Job, error) {
 	job.Run = func(ctx context.Context, _ func(uint32)) (string, error) {
 		ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 		defer cancel()
-		return "The " + string(seen.Work) + " is cancelled. " + job.Preview, decided(s.node.Rewrite(ctx, func() (model.Order, error) {
+		return "The " + string(seen.Work) + " is cancelled. " + job.Preview, decided(s.node.Rewrite(ctx, func() (model.Command, error) {
 			r := readRecord(s.node)
 			if r.ID != seen.ID || r.State == complete {
-				return model.Order{}, errSuperseded
+				return model.Command{}, errSuperseded
 			}
 			r.State = cancelled
 			return s.node.Write(recordKey, r), nil

@@ -90,11 +90,11 @@ func (m *admission) admit(p *plan, s survey, level model.Level, second model.Nod
 
 // admitHosts is the part of admit that is about what the hosts have now.
 func (m *admission) admitHosts(p *plan, s survey, level model.Level, second model.NodeID) error {
-	definition, known := m.node.Definition(p.order.VM)
+	definition, known := m.node.Definition(p.engineCommand.VM)
 	if !known {
 		return nil
 	}
-	c := m.node.Pool().VM(p.order.VM)
+	c := m.node.Pool().VM(p.engineCommand.VM)
 	spec, err := m.cfg.Toolstack.Parse(definition)
 	if err == nil && level == c.Level {
 		err = spec.CheckAgain(level)
@@ -119,7 +119,7 @@ func (m *admission) admitHosts(p *plan, s survey, level model.Level, second mode
 // admitNew finds the host for the second copy of a new VM. The placement rules choose among the hosts that could take it, unless
 // one is named. imported says that the guest has no other way to run, so that a host which is down or far away may have to do.
 func (m *admission) admitNew(p *plan, r request, s survey, spec *guestconfig.Spec, imported bool) error {
-	self, level, named := m.node.Self(), p.order.Level, r.GetProtect().Second
+	self, level, named := m.node.Self(), p.engineCommand.Level, r.GetProtect().Second
 	others := m.node.Pool().Members().Hosts.Without(self)
 	if named != "" {
 		second := m.node.FindMember(named)
@@ -130,7 +130,7 @@ func (m *admission) admitNew(p *plan, r request, s survey, spec *guestconfig.Spe
 		if !others.Has(second) {
 			return m.unknownMember("host "+named, named, m.node.Pool().Members().Hosts)
 		}
-		others, p.order.Homes = model.Nodes(second), model.Nodes(self, second)
+		others, p.engineCommand.Homes = model.Nodes(second), model.Nodes(self, second)
 	}
 	if err := m.requireGroupLevel(p.vm, level); err != nil {
 		return err
@@ -148,7 +148,7 @@ func (m *admission) admitNew(p *plan, r request, s survey, spec *guestconfig.Spe
 	// Otherwise the engine chooses, and chooses again if another VM takes the room first. It checks only given homes in advance.
 	if !able.Empty() && (able != others || imported || r.DryRun) {
 		able = model.Nodes(cmp.Or(second, able.First()))
-		p.order.Homes = able.With(self)
+		p.engineCommand.Homes = able.With(self)
 	}
 	if level == model.LevelNone {
 		return nil

@@ -48,7 +48,7 @@ func (m *Manager) WriteBackup(ctx context.Context, vm string, to io.Writer, prog
 // is cut off would otherwise store the abandoned instance as the newest backup, and prune a good one for it.
 func (m *backupCommands) confirmExposed(ctx context.Context, p *plan) error {
 	exposed, err := inLoop(m.node, func() bool {
-		c := m.node.Pool().VM(p.order.VM)
+		c := m.node.Pool().VM(p.engineCommand.VM)
 		return c.Exposed() && !c.Off
 	})
 	if err != nil || !exposed {

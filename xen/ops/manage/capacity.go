@@ -45,7 +45,7 @@ func (m *admission) reserve(p *plan, proposal placement.Proposal) {
 
 // admitByRules refuses a level, or a new second home, that the placement rules do not allow for a VM of the pool.
 func (m *admission) admitByRules(p *plan, s survey, level model.Level, second model.NodeID) error {
-	c, proposal := m.node.Pool().VM(p.order.VM), placement.Proposal{Capacities: s.capacities(model.Nodes(second))}
+	c, proposal := m.node.Pool().VM(p.engineCommand.VM), placement.Proposal{Capacities: s.capacities(model.Nodes(second))}
 	view := m.cfg.Placement.View(proposal)
 	err := view.Raise(c.VM, level)
 	if !c.Homes.Has(second) && second != model.NoNode {
@@ -68,7 +68,7 @@ func (m *admission) placeNew(p *plan, s survey, spec *guestconfig.Spec, choices 
 	for _, q := range choices {
 		among |= q.Among
 	}
-	proposal := placement.Proposal{Capacities: s.capacities(among.With(self)), VM: p.order.VM, Name: p.vm, MemoryMiB: inventory.MemoryMiB(spec)}
+	proposal := placement.Proposal{Capacities: s.capacities(among.With(self)), VM: p.engineCommand.VM, Name: p.vm, MemoryMiB: inventory.MemoryMiB(spec)}
 	if spec.Running != nil && proposal.Capacities[self] != 0 { // it was measured as an unprotected guest
 		proposal.Capacities[self] += proposal.MemoryMiB
 	}
@@ -78,14 +78,14 @@ func (m *admission) placeNew(p *plan, s survey, spec *guestconfig.Spec, choices 
 		return model.NoNode, nil
 	}
 	for _, q := range choices {
-		q.VM, q.Level, q.Primary = p.order.VM, p.order.Level, self
+		q.VM, q.Level, q.Primary = p.engineCommand.VM, p.engineCommand.Level, self
 		if _, second, err = view.Place(q); err == nil {
 			return second, nil
 		}
 	}
 	refusal := m.noPlace(proposal.VM, "there is "+err.Error(), proposal)
-	anywhere := policy.Request{VM: p.order.VM, Level: p.order.Level, Primary: self, Among: view.Hosts, Named: true}
-	if _, other, err := view.Place(anywhere); err == nil && p.order.Homes.Empty() && (among.Has(other) || !m.heard().Has(other)) {
+	anywhere := policy.Request{VM: p.engineCommand.VM, Level: p.engineCommand.Level, Primary: self, Among: view.Hosts, Named: true}
+	if _, other, err := view.Place(anywhere); err == nil && p.engineCommand.Homes.Empty() && (among.Has(other) || !m.heard().Has(other)) {
 		refusal.answer.Text += fmt.Sprintf(" The pool chooses no host that is down or far away, but accepts one that you name: --second %s.",
 			m.node.MemberName(other))
 	}

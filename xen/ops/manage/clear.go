@@ -12,7 +12,7 @@ const clearImpact = "Running VMs notice nothing but a resync of disks that were 
 
 func (m *core) planClear(request) (*plan, error) {
 	p := &plan{
-		order: model.Order{Kind: model.OrderClear}, command: "holdfast clear",
+		engineCommand: model.Command{Kind: model.CommandClear}, command: "holdfast clear",
 		action: "put everything back into service", result: "All components that had failed too often are back in service.",
 	}
 	changes := m.cfg.Overrides.Open()

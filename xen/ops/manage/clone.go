@@ -87,7 +87,7 @@ func (m *cloneCommands) presentOrigin(clone *v1.CloneVM, from *origin) error {
 		if err := m.backups.checkImage(source); err != nil {
 			return err
 		}
-		definition, _ := m.node.Definition(source.order.VM)
+		definition, _ := m.node.Definition(source.engineCommand.VM)
 		from.manifest = archive.Manifest{VM: source.vm, Config: definition.Config, Disks: m.backups.archiveDisks(definition)}
 		from.what, from.image = source.vm, definition.Name
 		return nil

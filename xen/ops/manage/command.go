@@ -64,8 +64,8 @@ func (r request) isInspectedOnce() bool {
 
 // patience returns how long the command may wait for what it needs.
 func (r request) patience() time.Duration {
-	order := model.Order{Within: min(time.Duration(r.WithinSeconds)*time.Second, time.Hour)}
-	return order.Patience()
+	command := model.Command{Within: min(time.Duration(r.WithinSeconds)*time.Second, time.Hour)}
+	return command.Patience()
 }
 
 // A planner turns a request into a plan. It runs in the loop, and changes nothing. Its error is the answer: see answerError.

@@ -41,7 +41,7 @@ func (m *configCommands) planShowConfig(r request) (*plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	s, t := m.storedConfigs(p.order.VM), m.cfg.Toolstack
+	s, t := m.storedConfigs(p.engineCommand.VM), m.cfg.Toolstack
 	shown := &v1.Configuration{Current: t.Compact(s.definition.Config), Pending: t.Compact(s.pending.Config), Changes: m.pendingChanges(s)}
 	shown.Revision = s.revision()
 	m.addNextHardware(shown, s)
@@ -121,7 +121,7 @@ func (m *configCommands) inspectConfigure(ctx context.Context, r request) (plann
 		discObjections = m.inspectDisc(ctx, change.newDisc(), s.vm.Primary, s.vm.Homes&s.reachable)
 	}
 	return func(r request) (*plan, error) {
-		p, err := m.planForVM(model.OrderDocument, "config", asked.GetVm())
+		p, err := m.planForVM(model.CommandDocument, "config", asked.GetVm())
 		if err != nil {
 			return nil, err
 		}
@@ -132,11 +132,11 @@ func (m *configCommands) inspectConfigure(ctx context.Context, r request) (plann
 			p.warning += fmt.Sprintf(" %s cannot use the disc: %s.", m.node.MemberName(host), discObjections[host])
 		}
 		switch p.command = configureLine(r); {
-		case !m.stillStored(s, p.order.VM):
+		case !m.stillStored(s, p.engineCommand.VM):
 			return nil, m.explain(p, model.CodeChanged, "")
 		case asked.Revision != "" && asked.Revision != s.revision():
 			return nil, refuse(model.CodeChanged, "The configuration of "+p.vm+" has changed since you opened it. Open it again, and repeat your changes.", "")
-		case asked.Restart && m.node.Pool().VM(p.order.VM).Off:
+		case asked.Restart && m.node.Pool().VM(p.engineCommand.VM).Off:
 			return nil, refuse(model.CodeOff, p.vm+" is off, so it cannot be restarted. Its next start applies its changes.", api.Command("status", p.vm))
 		case invalid != nil:
 			return nil, m.invalid(invalid)
@@ -226,7 +226,7 @@ func (m *configCommands) planNoChange(r request, p *plan, s storedConfigs) error
 	}
 	p.impact = noImpact
 	err := m.storePending(r, p, s, nil)
-	p.order.Data = ""
+	p.engineCommand.Data = ""
 	return err
 }
 

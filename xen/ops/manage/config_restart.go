@@ -60,7 +60,7 @@ func (m *configCommands) checkRestart(p *plan, c *pool.Config, change *reconfigu
 	if err := m.checkAdded(change); err != nil {
 		return m.invalid(err)
 	}
-	stop := &plan{order: model.Order{Kind: model.OrderStop, VM: c.VM}, vm: p.vm, command: p.command}
+	stop := &plan{engineCommand: model.Command{Kind: model.CommandStop, VM: c.VM}, vm: p.vm, command: p.command}
 	return cmp.Or(m.checkStart(c), m.precheck(stop))
 }
 
@@ -131,12 +131,12 @@ func (m *powerCommands) startAgain(ctx context.Context, id model.VMID, mayWait b
 	if err := cmp.Or(inLoop(m.node, func() error { return m.confirmRestart(p, mayWait) })); err != nil {
 		return "", err
 	}
-	answer, err := m.node.Ask(ctx, p.order)
+	answer, err := m.node.Ask(ctx, p.engineCommand)
 	if err != nil || answer.Kind == model.NoticeDone {
 		return p.warning, err
 	}
 	return "", cmp.Or(inLoop(m.node, func() error {
-		if m.node.Pool().VM(id).Gen != p.order.Expect { // whatever the reason was, the next step may be another
+		if m.node.Pool().VM(id).Gen != p.engineCommand.Expect { // whatever the reason was, the next step may be another
 			return m.explain(p, model.CodeChanged, "")
 		}
 		return m.explain(p, answer.Code, answer.Detail)
@@ -145,13 +145,13 @@ func (m *powerCommands) startAgain(ctx context.Context, id model.VMID, mayWait b
 
 // confirmRestart ties the order of a start to the generation in which its restart is still pending.
 func (m *powerCommands) confirmRestart(p *plan, mayWait bool) error {
-	c := m.node.Pool().VM(p.order.VM)
+	c := m.node.Pool().VM(p.engineCommand.VM)
 	_, pending := guest.PendingRestart(m.node, c.VM)
 	_, hasChanges := m.node.PendingConfig(c.VM)
 	switch {
 	case !pending || !c.Off:
 		return m.explain(p, model.CodeChanged, "")
-	case mayWait && hasChanges && p.order.Data == "":
+	case mayWait && hasChanges && p.engineCommand.Data == "":
 		return errors.New("its hosts are not ready for the changes")
 	}
 	if primary, _ := m.cfg.Inventory.Home(&c, c.Primary); primary.ShutdownFailed {
@@ -159,6 +159,6 @@ func (m *powerCommands) confirmRestart(p *plan, mayWait bool) error {
 	} else if primary.Forced {
 		p.warning += events.ForcedOffNote([]string{p.vm})
 	}
-	p.order.Expect = cmp.Or(p.order.Expect, c.Gen)
+	p.engineCommand.Expect = cmp.Or(p.engineCommand.Expect, c.Gen)
 	return nil
 }

@@ -61,7 +61,7 @@ func discardAdvice(vm string) string {
 // applyPending has a plan's order replace the VM's definition. If that is not possible, the plan starts the VM as it was and says why:
 // a VM that runs matters more than its new configuration. It must not be called in the loop.
 func (m *configCommands) applyPending(ctx context.Context, p *plan) error {
-	s, err := inLoop(m.node, func() storedConfigs { return m.storedConfigs(p.order.VM) })
+	s, err := inLoop(m.node, func() storedConfigs { return m.storedConfigs(p.engineCommand.VM) })
 	if err != nil || !s.hasPending || !s.vm.Off {
 		return err
 	}
@@ -73,7 +73,7 @@ func (m *configCommands) applyPending(ctx context.Context, p *plan) error {
 		obstacle = m.reservation(s.vm.VM, change.after.Definition, change.next.Added)(ctx)
 	}
 	refusal, err := inLoop(m.node, func() error {
-		if gen := m.node.Pool().VM(s.vm.VM).Gen; !m.stillStored(s, s.vm.VM) || gen != s.vm.Gen || cmp.Or(p.order.Expect, gen) != gen {
+		if gen := m.node.Pool().VM(s.vm.VM).Gen; !m.stillStored(s, s.vm.VM) || gen != s.vm.Gen || cmp.Or(p.engineCommand.Expect, gen) != gen {
 			return m.explain(p, model.CodeChanged, "")
 		}
 		if obstacle == nil && len(change.changes) > 0 {
@@ -90,7 +90,7 @@ func (m *configCommands) applyPending(ctx context.Context, p *plan) error {
 // switchOnWith puts the next definition into a plan's order, or returns why the VM cannot have it now and leaves the plan alone.
 func (m *configCommands) switchOnWith(p *plan, change *reconfiguration) error {
 	trial := *p
-	if err := cmp.Or(m.checkEnded(change), m.admitChange(&trial, change), setDefinition(&trial.order, change.after.Definition)); err != nil {
+	if err := cmp.Or(m.checkEnded(change), m.admitChange(&trial, change), setDefinition(&trial.engineCommand, change.after.Definition)); err != nil {
 		return err
 	}
 	if c := &change.vm; !change.reachable.Has(c.Primary) { // the other home will boot it
@@ -98,8 +98,8 @@ func (m *configCommands) switchOnWith(p *plan, change *reconfiguration) error {
 			return err
 		}
 	}
-	if trial.order.Expect = change.vm.Gen; trial.order.Disk == change.vm.Disk {
-		trial.order.Disk = model.Space{}
+	if trial.engineCommand.Expect = change.vm.Gen; trial.engineCommand.Disk == change.vm.Disk {
+		trial.engineCommand.Disk = model.Space{}
 	}
 	if err := m.precheck(&trial); err != nil {
 		return err
@@ -108,7 +108,7 @@ func (m *configCommands) switchOnWith(p *plan, change *reconfiguration) error {
 	if kept := m.describeRemoved(change, "is", true); kept != "" {
 		trial.warning += " " + kept
 	}
-	p.order, p.result, p.warning = trial.order, trial.result, trial.warning
+	p.engineCommand, p.result, p.warning = trial.engineCommand, trial.result, trial.warning
 	return nil
 }
 

@@ -86,7 +86,7 @@ func (m *importCommands) planCreate(r request, vm *newVM, firmware string, asked
 	if firmware == guestconfig.UEFI {
 		vm.hosts.requireUEFI()
 	}
-	p := &plan{order: model.Order{Level: vm.level}, vm: vm.Vm, command: api.Command("create", vm.Vm) + " …"}
+	p := &plan{engineCommand: model.Command{Level: vm.level}, vm: vm.Vm, command: api.Command("create", vm.Vm) + " …"}
 	if spec := vm.candidate.spec; spec != nil && spec.Viridian.Timers {
 		// An import may keep them at that level, because it may be the backup of a VM of an earlier release.
 		if vm.level == model.LevelFT {
@@ -112,7 +112,7 @@ func (m *importCommands) planCreate(r request, vm *newVM, firmware string, asked
 func (m *importCommands) admitNewHardware(p *plan, vm *newVM) error {
 	var others []host
 	if vm.level != model.LevelNone {
-		for id := range p.order.Homes.Without(m.node.Self()).All() {
+		for id := range p.engineCommand.Homes.Without(m.node.Self()).All() {
 			others = append(others, m.admission.surveyed(vm.hosts, id))
 		}
 	}
@@ -121,8 +121,8 @@ func (m *importCommands) admitNewHardware(p *plan, vm *newVM) error {
 
 // describePlace says where a plan puts a new VM.
 func (m *importCommands) describePlace(p *plan) string {
-	where := fmt.Sprintf("on %s at level %v", m.node.SelfName(), p.order.Level)
-	if second := p.order.Homes.Without(m.node.Self()); !second.Empty() && p.order.Level != model.LevelNone {
+	where := fmt.Sprintf("on %s at level %v", m.node.SelfName(), p.engineCommand.Level)
+	if second := p.engineCommand.Homes.Without(m.node.Self()); !second.Empty() && p.engineCommand.Level != model.LevelNone {
 		where += ", with its second copy on " + m.node.MemberName(second.First())
 	}
 	return where

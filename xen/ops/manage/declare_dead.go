@@ -29,7 +29,7 @@ func (m *lastResortCommands) inspectDeclareDead(ctx context.Context, r request) 
 
 // planDeclareDead plans to let this member decide without quorum, because a person knows that another one is switched off.
 func (m *lastResortCommands) planDeclareDead(r request, survey *overrides.Survey) (*plan, error) {
-	p, err := m.planForMember(model.OrderDeclareDead, "declare-dead", r.GetDeclareDead().GetMember())
+	p, err := m.planForMember(model.CommandDeclareDead, "declare-dead", r.GetDeclareDead().GetMember())
 	if err != nil {
 		return nil, err
 	}
@@ -40,7 +40,7 @@ func (m *lastResortCommands) planDeclareDead(r request, survey *overrides.Survey
 	self, names := m.node.SelfName(), m.node.SnapshotOf(next)
 	others := next.Members().All().Without(m.node.Self())
 	// This member becomes the only voter, so it continues without every member that it does not hear, whichever one was named.
-	dead := (others &^ m.heard()).With(p.order.Node)
+	dead := (others &^ m.heard()).With(p.engineCommand.Node)
 	missed, answered := survey.Preview(next)
 
 	p.action = "declare " + p.member + " dead"
@@ -48,7 +48,7 @@ func (m *lastResortCommands) planDeclareDead(r request, survey *overrides.Survey
 	var text strings.Builder
 	fmt.Fprintf(&text, "Only you can know whether %s is off. If it is still running, a VM can run twice. "+
 		"The writes of one side are then LOST when you choose the other.\n", p.member)
-	if unnamed := dead.Without(p.order.Node); !unnamed.Empty() {
+	if unnamed := dead.Without(p.engineCommand.Node); !unnamed.Empty() {
 		also := fmt.Sprintf("%s also treats %s as dead.", self, events.List(names.MemberNames(unnamed)))
 		p.result += " " + also
 		text.WriteString(also + "\n")

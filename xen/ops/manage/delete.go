@@ -38,7 +38,7 @@ func (m *forgetCommand) planDelete(r request) (*plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := m.node.Pool().VM(p.order.VM)
+	c := m.node.Pool().VM(p.engineCommand.VM)
 	definition, _ := m.node.Definition(c.VM)
 	forget := api.Command("forget", p.vm)
 	switch absent := c.Hosts() & m.node.Pool().Members().Hosts &^ m.heard(); {

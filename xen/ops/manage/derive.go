@@ -77,7 +77,7 @@ func (m *importCommands) inspectDerived(ctx context.Context, as *v1.NewVM, from 
 	}
 	_, noRoom := m.cfg.Volumes.Space().Check(d.request)
 	return m.inspectNewVM(ctx, vm, func(r request, _ *newVM) (*plan, error) {
-		if m.runner.inProgress(func(p *plan) bool { return p.order.Kind == model.OrderCreate && p.vm == vm.Vm }) {
+		if m.runner.inProgress(func(p *plan) bool { return p.engineCommand.Kind == model.CommandCreate && p.vm == vm.Vm }) {
 			return nil, refuse(model.CodeBusy, "Another VM named "+vm.Vm+" is being created.", api.Command("operations", vm.Vm))
 		}
 		p, err := m.planDerived(r, d)
@@ -107,7 +107,7 @@ func (m *importCommands) ejectDeletedDiscs(d *derivation) error {
 
 // planDerived returns the plan that adds the VM to the pool.
 func (m *importCommands) planDerived(r request, d *derivation) (*plan, error) {
-	p := &plan{order: model.Order{Level: d.vm.level, Within: r.patience()}, vm: d.vm.Vm, command: d.command}
+	p := &plan{engineCommand: model.Command{Level: d.vm.level, Within: r.patience()}, vm: d.vm.Vm, command: d.command}
 	if err := m.admitStaged(p, r, d.vm); err != nil {
 		return nil, err
 	}

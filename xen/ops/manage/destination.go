@@ -203,14 +203,14 @@ func (m *backupCommands) planRemoveDestination(r request) (*plan, error) {
 // defineDestination has a plan write the folder of the request's destination, and its share if it has one. No folder removes it.
 func (m *backupCommands) defineDestination(r request, p *plan, folder string, share *machines.Share) error {
 	name := r.GetSetDestination().GetName()
-	writeFolder := func() (model.Order, error) {
+	writeFolder := func() (model.Command, error) {
 		defined := backup.ReadPoolWide(m.node)
 		if defined.Folders[name] = folder; folder == "" {
 			delete(defined.Folders, name)
 		}
 		return m.node.Write(backup.PoolWideKey, defined), nil
 	}
-	writeShare := func() (model.Order, error) {
+	writeShare := func() (model.Command, error) {
 		shares := machines.ReadShares(m.node)
 		if delete(shares, name); share != nil {
 			shares[name] = *share

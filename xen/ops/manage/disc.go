@@ -138,11 +138,11 @@ func (m *discCommand) inspectChangeDisc(ctx context.Context, r request) (planner
 
 func (m *discCommand) planChangeDisc(r request) (*plan, error) {
 	asked := r.GetChangeDisc()
-	p, err := m.planForVM(model.OrderDocument, "disc", asked.Vm)
+	p, err := m.planForVM(model.CommandDocument, "disc", asked.Vm)
 	if err != nil {
 		return nil, err
 	}
-	id := p.order.VM
+	id := p.engineCommand.VM
 	if err := m.checkDiscChange(p, asked.Iso); err != nil {
 		return nil, err
 	}
@@ -153,7 +153,7 @@ func (m *discCommand) planChangeDisc(r request) (*plan, error) {
 		_, name := guestconfig.PoolDisc(asked.Iso)
 		p.action, p.result = "insert "+name+" into "+p.vm, p.vm+" has the disc "+name+"."
 	}
-	if err := m.rewrite(r, p, func() (model.Order, error) { return m.writeDisc(id, p.vm, asked.Iso) }); err != nil {
+	if err := m.rewrite(r, p, func() (model.Command, error) { return m.writeDisc(id, p.vm, asked.Iso) }); err != nil {
 		return nil, err
 	}
 	p.followUp = func(ctx context.Context) error { return m.awaitDisc(ctx, id) }
@@ -161,7 +161,7 @@ func (m *discCommand) planChangeDisc(r request) (*plan, error) {
 }
 
 func (m *discCommand) checkDiscChange(p *plan, image string) error {
-	c := m.node.Pool().VM(p.order.VM)
+	c := m.node.Pool().VM(p.engineCommand.VM)
 	definition, _ := m.node.Definition(c.VM)
 	spec, err := m.cfg.Toolstack.Parse(definition)
 	if err == nil && image != "" {
@@ -178,25 +178,25 @@ func (m *discCommand) checkDiscChange(p *plan, image string) error {
 
 // writeDisc returns the order that puts an image into a VM's definition. A pending configuration gets it too: it would be void
 // otherwise, because it names the configuration that it replaces.
-func (m *discCommand) writeDisc(id model.VMID, name, image string) (order model.Order, err error) {
+func (m *discCommand) writeDisc(id model.VMID, name, image string) (command model.Command, err error) {
 	n, edit := m.node, guestconfig.Edit{Disc: &image}
 	definition, _ := n.Definition(id)
 	if definition.Name != name {
-		return order, errors.New("the pool no longer has the VM " + name)
+		return command, errors.New("the pool no longer has the VM " + name)
 	}
 	pending, hasPending := n.PendingConfig(id)
 	if definition.Config, err = m.cfg.Toolstack.Edit(definition.Config, edit); err != nil {
-		return order, err
+		return command, err
 	}
-	order = n.Write(model.DocumentKey{VM: id, Number: node.DocumentDefinition}, definition)
+	command = n.Write(model.DocumentKey{VM: id, Number: node.DocumentDefinition}, definition)
 	if !hasPending {
-		return order, nil
+		return command, nil
 	}
 	if edited, err := m.cfg.Toolstack.Edit(pending.Config, edit); err == nil { // else it removes the drive
 		pending.Config = edited
 	}
 	pending.Base = node.ConfigSum(definition.Config)
-	return pool.Together(order, n.Write(node.PendingConfigKey(id), pending)), nil
+	return pool.Together(command, n.Write(node.PendingConfigKey(id), pending)), nil
 }
 
 // awaitDisc returns when the guest on this host, if there is one, has the disc of its definition.

@@ -43,11 +43,11 @@ func (m *lastResortCommands) refuseDiscardCopy(r request) error {
 // Only that host knows for certain that it has one. silent are the hosts that have not answered the inspection.
 func (m *lastResortCommands) planDiscardCopy(r request, silent model.NodeSet) (*plan, error) {
 	on := r.GetDiscardCopy().GetOn()
-	p, host, err := m.planForCopy(model.OrderDiscardCopy, "discard-copy", r.GetDiscardCopy().GetVm(), on)
+	p, host, err := m.planForCopy(model.CommandDiscardCopy, "discard-copy", r.GetDiscardCopy().GetVm(), on)
 	if err != nil {
 		return nil, err
 	}
-	c := m.node.Pool().VM(p.order.VM)
+	c := m.node.Pool().VM(p.engineCommand.VM)
 	diverged := (m.cfg.Status.DivergedOn(c.VM) | m.node.Diverged(c.VM)).Has(host)
 	if _, old := copies.FindOld(m.node, host, c.VM); !diverged && !old {
 		return nil, refuse(model.CodeInvalid, fmt.Sprintf("%s has no diverged copy of %s.", on, p.vm), api.Command("status", p.vm))

@@ -26,7 +26,7 @@ func predecessors(disks *hypervisor.Disks) (counts []int) {
 // matchDisks returns the index of the VM's disk for each disk of a source, or -1. theirs are the source's predecessors. Backups and the
 // snapshots of earlier releases have none, so they are matched by name, and the plan gets a warning where that is ambiguous.
 func (m *backupCommands) matchDisks(p *plan, disks []archive.Disk, theirs []int, source string) []int {
-	definition, _ := m.node.Definition(p.order.VM)
+	definition, _ := m.node.Definition(p.engineCommand.VM)
 	indexes, ours := diskIndexes(disks, m.archiveDisks(definition)), predecessors(definition.Disks)
 	known := len(theirs) == len(disks)
 	for i, index := range indexes {

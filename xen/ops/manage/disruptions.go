@@ -76,7 +76,7 @@ func (m *disruptionCommands) planDisruption(command, name string, do disruption)
 	}
 	p.local, p.unconditional = true, true
 	p.prepare = func(ctx context.Context) (err error) {
-		p.result, err = do(ctx, p.order.Node)
+		p.result, err = do(ctx, p.engineCommand.Node)
 		return answerRefusal(err)
 	}
 	return p, nil

@@ -20,13 +20,13 @@ type judgement struct {
 
 // executor returns the member that would carry out a plan's order.
 func (m *runner) executor(p *plan) model.NodeID {
-	switch c := m.node.Pool().VM(p.order.VM); p.order.Kind {
-	case model.OrderLevel, model.OrderMigrate, model.OrderHandOver, model.OrderReplaceHome, model.OrderFailBack:
+	switch c := m.node.Pool().VM(p.engineCommand.VM); p.engineCommand.Kind {
+	case model.CommandLevel, model.CommandMigrate, model.CommandHandOver, model.CommandReplaceHome, model.CommandFailBack:
 		return c.Primary
-	case model.OrderFailOver, model.OrderTestFailOver:
+	case model.CommandFailOver, model.CommandTestFailOver:
 		return c.Recovery
-	case model.OrderForceStart, model.OrderDiscardCopy:
-		return p.order.Node
+	case model.CommandForceStart, model.CommandDiscardCopy:
+		return p.engineCommand.Node
 	}
 	return m.node.Self()
 }
@@ -52,7 +52,7 @@ func (m *runner) dryRun(r request, op *operation) {
 	}
 	var j *judgement
 	m.outside(func(ctx context.Context) (err error) {
-		j, err = cluster.Ask[model.Order, judgement](ctx, m.cfg.Cluster, host, methodJudge, &p.order, 0)
+		j, err = cluster.Ask[model.Command, judgement](ctx, m.cfg.Cluster, host, methodJudge, &p.engineCommand, 0)
 		return err
 	}, func(err error) {
 		switch name := m.node.MemberName(host); {
@@ -67,12 +67,12 @@ func (m *runner) dryRun(r request, op *operation) {
 }
 
 // answerJudge is the other side of dryRun.
-func (m *runner) answerJudge(_ context.Context, _ model.NodeID, order *model.Order) (*judgement, error) {
+func (m *runner) answerJudge(_ context.Context, _ model.NodeID, command *model.Command) (*judgement, error) {
 	return inLoop(m.node, func() *judgement {
-		if m.node.Moot(order) {
+		if m.node.Moot(command) {
 			return &judgement{}
 		}
-		code, why := m.node.Judge(order)
+		code, why := m.node.Judge(command)
 		return &judgement{code, why}
 	})
 }

@@ -63,12 +63,12 @@ func (m *moveCommands) inspectEvacuation(ctx context.Context, r request, name st
 }
 
 func (m *moveCommands) planMaintain(r request) (*plan, error) {
-	p, err := m.planForMember(model.OrderMaintain, "maintain", r.GetMaintain().GetMember())
+	p, err := m.planForMember(model.CommandMaintain, "maintain", r.GetMaintain().GetMember())
 	if err != nil {
 		return nil, err
 	}
 	if !r.UntilBoot { // a host that shuts down stops its guests in any case
-		if err := m.refuseEvacuation(p.order.Node); err != nil {
+		if err := m.refuseEvacuation(p.engineCommand.Node); err != nil {
 			return nil, err
 		}
 	}
@@ -86,29 +86,29 @@ func (m *moveCommands) planMaintain(r request) (*plan, error) {
 
 // planLeave plans to remove a member. surveys are those of surveySuccessors.
 func (m *moveCommands) planLeave(r request, surveys map[model.VMID]survey) (*plan, error) {
-	p, err := m.planForMember(model.OrderLeave, "leave", r.GetLeave().GetMember())
+	p, err := m.planForMember(model.CommandLeave, "leave", r.GetLeave().GetMember())
 	if err != nil {
 		return nil, err
 	}
 	p.action, p.result = "remove "+p.member+" from the pool", p.member+" leaves the pool as soon as no other member needs it."
 	for _, c := range m.node.Pool().VMs() {
-		if m.cfg.Status.DivergedOn(c.VM).Has(p.order.Node) {
+		if m.cfg.Status.DivergedOn(c.VM).Has(p.engineCommand.Node) {
 			p.warning += fmt.Sprintf(" The diverged copy of %s stays on %s, and may have writes that no other copy has.", m.node.VMName(c.VM), p.member)
 		}
 	}
 	if r.DryRun || r.NoWait { // a caller that waits follows them in the status, and would repeat a warning when it is no longer true
-		for _, obstacle := range m.cfg.Status.LeaveObstacles(p.order.Node) {
+		for _, obstacle := range m.cfg.Status.LeaveObstacles(p.engineCommand.Node) {
 			p.warning += " " + obstacle.Text
 		}
 	}
 	if err := m.guardLastHolder(p); err != nil {
 		return nil, err
 	}
-	if steps := m.planHandOvers(r, p.order.Node, surveys); len(steps) > 0 {
+	if steps := m.planHandOvers(r, p.engineCommand.Node, surveys); len(steps) > 0 {
 		m.handOverFirst(r, p, steps)
 		return p, nil
 	}
-	p.explain = func(code model.Code, _ string) error { return m.refuseRoles(code, p.order.Node) }
+	p.explain = func(code model.Code, _ string) error { return m.refuseRoles(code, p.engineCommand.Node) }
 	m.planRetention(p)
 	return p, nil
 }
@@ -117,7 +117,7 @@ const resumeImpact = noImpact + " VMs stay where they are, unless a policy migra
 
 // planResume plans to end a host's maintenance or, if it is leaving, to cancel that.
 func (m *moveCommands) planResume(r request) (*plan, error) {
-	p, err := m.planForMember(model.OrderResume, "resume", r.GetResume().GetMember())
+	p, err := m.planForMember(model.CommandResume, "resume", r.GetResume().GetMember())
 	if err != nil {
 		return nil, err
 	}
@@ -128,8 +128,8 @@ func (m *moveCommands) planResume(r request) (*plan, error) {
 		}
 		return refuse(code, p.member+" is neither in maintenance nor leaving the pool.", "holdfast status").permanent()
 	}
-	if members, host := m.node.Pool().Members(), p.order.Node; members.Leaving.Has(host) {
-		p.order.Kind, p.explain = model.OrderJoin, nil
+	if members, host := m.node.Pool().Members(), p.engineCommand.Node; members.Leaving.Has(host) {
+		p.engineCommand.Kind, p.explain = model.CommandJoin, nil
 		p.action, p.result = "keep "+p.member+" in the pool", p.member+" stays in the pool."
 		if members.Maintenance.Has(host) {
 			p.warning = " It is still in maintenance. To end that, repeat the command."
@@ -147,7 +147,7 @@ func (m *moveCommands) undoLateJoin(ctx context.Context, host model.NodeID) erro
 	if err != nil || known {
 		return err
 	}
-	return errors.Join(errors.New("it had left already, and needs a new invitation"), m.node.Commit(ctx, model.Order{Kind: model.OrderLeave, Node: host}))
+	return errors.Join(errors.New("it had left already, and needs a new invitation"), m.node.Commit(ctx, model.Command{Kind: model.CommandLeave, Node: host}))
 }
 
 // evacuationMethods say what each method does to some VMs.
@@ -161,7 +161,7 @@ var evacuationMethods = map[moveMethod]string{
 func (m *moveCommands) evacuationImpact(r request, p *plan) string {
 	const offUntilBoot = "These cannot move now, so they shut down until the host has booted"
 	var groups []string // what happens, in the order of the first VM to which it does
-	vms, host, members := map[string][]string{}, p.order.Node, m.node.Pool().Members()
+	vms, host, members := map[string][]string{}, p.engineCommand.Node, m.node.Pool().Members()
 	usable := m.heard() &^ (members.Maintenance | members.Leaving)
 	for _, c := range m.node.Pool().VMs() {
 		if c.Primary != host || c.Off {
@@ -201,7 +201,7 @@ func (m *moveCommands) evacuationImpact(r request, p *plan) string {
 }
 
 func (m *moveCommands) leaveImpact(r request, p *plan) string {
-	member := p.order.Node
+	member := p.engineCommand.Node
 	if member == m.node.Pool().Members().Witness {
 		return noImpact + " Without a witness, a pool of two hosts loses its quorum when one of them fails."
 	}

@@ -18,7 +18,7 @@ func (m *recoveryCommands) inspectFailOver(ctx context.Context, r request) (plan
 
 // planFailOver plans to start a VM from its recovery copy.
 func (m *recoveryCommands) planFailOver(r request) (*plan, error) {
-	p, c, err := m.planForRecovery(model.OrderFailOver, r.GetFailOver().GetVm(), "recovery", "start")
+	p, c, err := m.planForRecovery(model.CommandFailOver, r.GetFailOver().GetVm(), "recovery", "start")
 	if err != nil {
 		return nil, err
 	}
@@ -87,14 +87,14 @@ func (m *recoveryCommands) inspectFailBack(ctx context.Context, r request) (plan
 }
 
 func (m *recoveryCommands) failBackImpact(_ request, p *plan) string {
-	c := m.node.Pool().VM(p.order.VM)
+	c := m.node.Pool().VM(p.engineCommand.VM)
 	return fmt.Sprintf("%s shuts down and boots on %s, because memory is not copied between sites. %s",
 		p.vm, m.node.MemberName(c.Recovery), m.shutdownImpact(&c))
 }
 
 // planFailBack plans to return a VM to the hosts that it had before a fail-over.
 func (m *recoveryCommands) planFailBack(r request) (*plan, error) {
-	p, c, err := m.planForRecovery(model.OrderFailBack, r.GetFailBack().GetVm(), "fail-back")
+	p, c, err := m.planForRecovery(model.CommandFailBack, r.GetFailBack().GetVm(), "fail-back")
 	if err != nil {
 		return nil, err
 	}

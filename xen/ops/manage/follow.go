@@ -23,7 +23,7 @@ const (
 // effect is what an operation waits for after its answer.
 type effect struct {
 	goal    func(*v1.StatusResponse) *v1.Operation
-	order   model.Order
+	command model.Command
 	warning string // of the answer
 	applied bool   // this member's log has the decision, so a status can be judged
 
@@ -111,8 +111,8 @@ func (f *follower) look(ctx context.Context) error {
 			if !op.shutdowns.hosts.Empty() {
 				evacuations = append(evacuations, &op.shutdowns)
 			}
-			if op.effect != nil && op.effect.order.Kind == model.OrderMaintain {
-				evacuated = evacuated.With(op.effect.order.Node)
+			if op.effect != nil && op.effect.command.Kind == model.CommandMaintain {
+				evacuated = evacuated.With(op.effect.command.Node)
 			}
 		}
 	}); err != nil {
@@ -160,9 +160,9 @@ func (f *follower) catchUp(ctx context.Context, effects []*effect) {
 
 func (f *follower) judge(status *v1.StatusResponse, e *effect) *v1.Operation {
 	members := f.node.Members()
-	if e.order.Kind == model.OrderLeave && (members.All() & members.Leaving).Has(e.order.Node) {
+	if e.command.Kind == model.CommandLeave && (members.All() & members.Leaving).Has(e.command.Node) {
 		// A goal knows a member by its name, which invite --replace changes, perhaps even since this status was made.
-		name := f.node.MemberName(e.order.Node)
+		name := f.node.MemberName(e.command.Node)
 		e.goal = api.GoalOf(&v1.DoRequest{Order: &v1.DoRequest_Leave{Leave: &v1.AboutMember{Member: name}}}, nil)
 		if !slices.ContainsFunc(status.Members, func(m *v1.Member) bool { return m.Name == name }) {
 			return &v1.Operation{State: v1.Operation_RUNNING, Text: name + " is leaving the pool."}
@@ -180,8 +180,8 @@ func (f *follower) judge(status *v1.StatusResponse, e *effect) *v1.Operation {
 	switch {
 	case progress.State != v1.Operation_RUNNING:
 		progress.Warning = e.warning
-	case e.order.Kind == model.OrderLeave && staying.Has(e.order.Node):
-		return &v1.Operation{State: v1.Operation_CANCELLED, Code: "SUPERSEDED", Text: f.node.MemberName(e.order.Node) + " stays in the pool."}
+	case e.command.Kind == model.CommandLeave && staying.Has(e.command.Node):
+		return &v1.Operation{State: v1.Operation_CANCELLED, Code: "SUPERSEDED", Text: f.node.MemberName(e.command.Node) + " stays in the pool."}
 	case !slices.ContainsFunc(status.Members, func(m *v1.Member) bool { return m.Name == status.By }):
 		text := status.By + " has left the pool, so it cannot tell the outcome."
 		return &v1.Operation{State: v1.Operation_NOT_KNOWN, Code: codeName(model.CodeNoMember), Text: text}
@@ -198,7 +198,7 @@ func (f *follower) progressBeforeAnswer(status *v1.StatusResponse, p *plan) *v1.
 	if !status.Majority {
 		return f.awaitingQuorum()
 	}
-	c := f.node.Pool().VM(p.order.VM)
+	c := f.node.Pool().VM(p.engineCommand.VM)
 	progress := &v1.Operation{State: v1.Operation_RUNNING, Text: cmp.Or(p.progress, f.cfg.Status.DescribeCheck(&c), "In progress.")}
 	progress.Percent = p.percent.Load()
 	for _, v := range status.Vms {

@@ -72,11 +72,11 @@ func (m *lastResortCommands) inspectForceStart(ctx context.Context, r request) (
 // planForceStart plans to start a VM from a copy that may lack acknowledged writes.
 func (m *lastResortCommands) planForceStart(r request, answer copyAnswer) (*plan, error) {
 	on := r.GetForceStart().GetOn()
-	p, host, err := m.planForCopy(model.OrderForceStart, "force-start", r.GetForceStart().GetVm(), on)
+	p, host, err := m.planForCopy(model.CommandForceStart, "force-start", r.GetForceStart().GetVm(), on)
 	if err != nil {
 		return nil, err
 	}
-	c := m.node.Pool().VM(p.order.VM)
+	c := m.node.Pool().VM(p.engineCommand.VM)
 	// declare-dead may demand this command, so one unusable copy would prevent it for all VMs.
 	exempt := c.InSync.Len() == 1 && m.node.Engine().CopyUnusable(c.VM)
 	precedesOverride := !m.node.Decides() && host == m.node.Self() && c.InSync.Has(host) && !exempt
@@ -84,13 +84,13 @@ func (m *lastResortCommands) planForceStart(r request, answer copyAnswer) (*plan
 		if !precedesOverride {
 			return nil, err
 		}
-		p.order.ConsentOnly = true
+		p.engineCommand.ConsentOnly = true
 	}
 	p.action = fmt.Sprintf("start %s on %s from the copy there", p.vm, on)
 	p.consequence = fmt.Sprintf("%s will start on %s from the copy there. All writes acknowledged since that copy was last in sync are LOST.", p.vm, on)
 	p.result = fmt.Sprintf("%s is starting on %s from the copy there.", p.vm, on)
 	switch others := c.Hosts().Without(host); {
-	case p.order.ConsentOnly:
+	case p.engineCommand.ConsentOnly:
 		p.consequence = fmt.Sprintf("The copy of %s on %s cannot be used now. After declare-dead, %[1]s may start from it as soon as it can. "+
 			"All writes acknowledged since it was last in sync are then LOST.", p.vm, on)
 		p.result = fmt.Sprintf("%s may start from the copy on %s as soon as that can be used.", p.vm, on)
@@ -100,7 +100,7 @@ func (m *lastResortCommands) planForceStart(r request, answer copyAnswer) (*plan
 	case c.Shared:
 		p.action, p.result = fmt.Sprintf("start %s on %s without waiting", p.vm, on), fmt.Sprintf("%s is starting on %s.", p.vm, on)
 		p.consequence = fmt.Sprintf("%s will start on %s at once. If it still runs on %s, both write to the shared storage, and its data is DESTROYED.",
-			p.vm, on, m.node.MemberName(c.Homes.Other(p.order.Node)))
+			p.vm, on, m.node.MemberName(c.Homes.Other(p.engineCommand.Node)))
 	case !c.Homes.Has(host) && !c.Off && m.heard().Has(c.Primary):
 		return nil, refuse(model.CodeRunning, fmt.Sprintf("%s belongs to %s, which responds. Stop it first.", p.vm, m.node.MemberName(c.Primary)),
 			api.Command("stop", p.vm))

@@ -34,11 +34,11 @@ func (m *forgetCommand) inspectForget(ctx context.Context, r request) (planner, 
 
 // planRemoval starts the plan of a command that removes a VM from the pool.
 func (m *forgetCommand) planRemoval(command, name string) (*plan, error) {
-	p, err := m.planForVM(model.OrderForget, command, name)
+	p, err := m.planForVM(model.CommandForget, command, name)
 	if err != nil {
 		return nil, err
 	}
-	c := m.node.Pool().VM(p.order.VM)
+	c := m.node.Pool().VM(p.engineCommand.VM)
 	if hosts := m.cfg.Status.DivergedOn(c.VM); !hosts.Empty() && !m.node.IsProbe(c.VM) { // it would end a split brain without a choice
 		return nil, refuse(model.CodeInvalid, m.cfg.Status.DescribeSplitBrain(&c, hosts), api.Command("status", p.vm))
 	}
@@ -57,7 +57,7 @@ func (m *forgetPlanner) planForget(r request) (*plan, error) {
 	if err := m.guardSnapshots(p, r.Force); err != nil {
 		return nil, err
 	}
-	c := m.node.Pool().VM(p.order.VM)
+	c := m.node.Pool().VM(p.engineCommand.VM)
 	p.action = "remove " + p.vm + " from the pool"
 	p.result = p.vm + " was removed from the pool."
 	definition, _ := m.node.Definition(c.VM)
@@ -124,9 +124,9 @@ func (m *forgetPlanner) planHandBack(p *plan, c *pool.Config, owner model.NodeID
 			host, m.releasedCopy(c, c.Primary))
 	}
 	// A resync may begin meanwhile, and must not be cut short.
-	p.renew = func(order *model.Order) bool {
-		now, before := m.node.Pool().VM(c.VM), order.Expect
-		order.Expect = now.Gen
+	p.renew = func(command *model.Command) bool {
+		now, before := m.node.Pool().VM(c.VM), command.Expect
+		command.Expect = now.Gen
 		return now.Gen != before && now.InSync.Has(owner) == c.InSync.Has(owner)
 	}
 	return nil
@@ -139,7 +139,7 @@ func (m *forgetPlanner) describeData(p *plan, devices []ownDevice, others []othe
 		if !d.outdated() {
 			continue
 		}
-		if user := m.otherUser(p.order.VM, &d.entry); user != "" {
+		if user := m.otherUser(p.engineCommand.VM, &d.entry); user != "" {
 			sentences = append(sentences, fmt.Sprintf("A former device of %s belongs to %s now, so do not start %[1]s from its old configuration file. "+
 				"Its data is %[3]s.", p.vm, user, d.entry.Newest))
 			continue
@@ -213,7 +213,7 @@ func (m *forgetPlanner) recordStale(p *plan, devices []ownDevice) {
 		return
 	}
 	p.alsoPrepare(func(ctx context.Context) error {
-		return m.node.Rewrite(ctx, func() (model.Order, error) {
+		return m.node.Rewrite(ctx, func() (model.Command, error) {
 			return m.node.Write(staleDisksKey, m.staleDisksWith(devices)), nil
 		})
 	})

@@ -20,7 +20,7 @@ func isSecondFormerHome(c *pool.Config, host model.NodeID) bool {
 func (m *recoveryCommands) planFormerHome(c *pool.Config, to model.NodeID, hosts survey) (*plan, error) {
 	vm, from, successor := m.node.VMName(c.VM), m.node.MemberName(c.Former.Other(c.Recovery)), m.node.MemberName(to)
 	p := &plan{
-		order: model.Order{Kind: model.OrderAddRecovery, VM: c.VM, Node: to}, vm: vm,
+		engineCommand: model.Command{Kind: model.CommandAddRecovery, VM: c.VM, Node: to}, vm: vm,
 		command: api.Command("move-copy", vm, "--from", from, "--to", successor),
 		action:  fmt.Sprintf("have %s fail back to %s in place of %s", vm, successor, from),
 		result:  fmt.Sprintf("%s gets the second copy of %s when that fails back to %s.", successor, vm, m.node.MemberName(c.Recovery)),
@@ -32,7 +32,7 @@ func (m *recoveryCommands) planFormerHome(c *pool.Config, to model.NodeID, hosts
 	if err := m.admitRecovery(p, c, nil, hosts); err != nil {
 		return nil, err
 	}
-	p.order.Node, p.order.Homes, p.order.Retain = c.Recovery, model.Nodes(c.Recovery, to), true
-	p.order.Target = time.Duration(c.TargetMS) * time.Millisecond
+	p.engineCommand.Node, p.engineCommand.Homes, p.engineCommand.Retain = c.Recovery, model.Nodes(c.Recovery, to), true
+	p.engineCommand.Target = time.Duration(c.TargetMS) * time.Millisecond
 	return p, nil
 }

@@ -100,14 +100,14 @@ func (m *growCommand) answerCheckGrowth(_ context.Context, _ model.NodeID, q *cl
 
 // planGrow plans to give a VM that runs on this host larger disks.
 func (m *growCommand) planGrow(r request, g growth) (*plan, error) {
-	p, err := m.planForVM(model.OrderGrow, "grow", r.GetGrow().GetVm())
+	p, err := m.planForVM(model.CommandGrow, "grow", r.GetGrow().GetVm())
 	if err == nil {
 		err = m.refuseShared(p, " Enlarge the disk on the storage.")
 	}
 	if err != nil {
 		return nil, err
 	}
-	c := m.node.Pool().VM(p.order.VM)
+	c := m.node.Pool().VM(p.engineCommand.VM)
 	definition, _ := m.node.Definition(c.VM)
 	unchanged := func() bool { return c.VM == g.vm && m.definitionRevision(c.VM) == g.revision }
 	switch {
@@ -125,10 +125,10 @@ func (m *growCommand) planGrow(r request, g growth) (*plan, error) {
 		return nil, m.invalid(g.err)
 	}
 	definition.Disks = g.disks
-	if err := setDefinition(&p.order, definition); err != nil {
+	if err := setDefinition(&p.engineCommand, definition); err != nil {
 		return nil, m.invalid(err)
 	}
-	if p.order.Disk.Extents <= c.Disk.Extents {
+	if p.engineCommand.Disk.Extents <= c.Disk.Extents {
 		return nil, refuse(model.CodeInvalid, fmt.Sprintf("No disk of %s has grown by %d KiB or more. "+
 			"Enlarge its device first, or specify a disk and its new size.", p.vm, g.disks.Extent>>10), p.command+" xvda 20G")
 	}
@@ -142,10 +142,10 @@ func (m *growCommand) planGrow(r request, g growth) (*plan, error) {
 			return nil
 		})
 	}
-	p.renew = func(order *model.Order) bool {
-		before := order.Expect
-		order.Expect = m.node.Pool().VM(c.VM).Gen
-		return order.Expect != before && unchanged()
+	p.renew = func(command *model.Command) bool {
+		before := command.Expect
+		command.Expect = m.node.Pool().VM(c.VM).Gen
+		return command.Expect != before && unchanged()
 	}
 	return p, nil
 }

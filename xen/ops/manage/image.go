@@ -26,10 +26,10 @@ const commitTimeout = time.Minute
 
 // checkImage returns why this host cannot take an image of a plan's VM now, or nil.
 func (m *backupCommands) checkImage(p *plan) error {
-	if m.node.FindVM(p.vm) != p.order.VM {
+	if m.node.FindVM(p.vm) != p.engineCommand.VM {
 		return m.unknownVM(p.vm, "holdfast status")
 	}
-	c, self := m.node.Pool().VM(p.order.VM), m.node.Self()
+	c, self := m.node.Pool().VM(p.engineCommand.VM), m.node.Self()
 	host := backup.Host(&c, self)
 	if c.Off && p.anyHome {
 		host = inSyncHome(&c, self)
@@ -71,14 +71,14 @@ func (m *backupCommands) checkImage(p *plan) error {
 func (m *backupCommands) committedImage(
 	ctx context.Context, p *plan, spillLimit int64, atInstant func() error,
 ) (image *volume.Image, manifest archive.Manifest, err error) {
-	off, err := inLoop(m.node, func() bool { return m.node.Pool().VM(p.order.VM).Off })
+	off, err := inLoop(m.node, func() bool { return m.node.Pool().VM(p.engineCommand.VM).Off })
 	if off {
 		err = m.confirmPlan(ctx, p, "is still off")
 	}
 	if err != nil {
 		return nil, manifest, err
 	}
-	vm, err := inLoop(m.node, func() *guest.VM { return m.cfg.Guests.Find(p.order.VM) })
+	vm, err := inLoop(m.node, func() *guest.VM { return m.cfg.Guests.Find(p.engineCommand.VM) })
 	if err != nil || vm == nil {
 		return nil, manifest, errors.Join(err, errors.New("the VM is gone"))
 	}
@@ -87,7 +87,7 @@ func (m *backupCommands) committedImage(
 		if err := m.checkImage(p); err != nil {
 			return err
 		}
-		c := m.node.Pool().VM(p.order.VM)
+		c := m.node.Pool().VM(p.engineCommand.VM)
 		if c.Off && !off {
 			return refuse(model.CodeBusy, p.vm+" has just been stopped.", "")
 		}
@@ -166,7 +166,7 @@ func (m *backupCommands) whileFrozen(ctx context.Context, p *plan, vm *guest.VM,
 // confirmPlan makes sure that a VM has not been started elsewhere without this host's knowledge. Hearing a majority does not
 // prove that, least of all just after a boot. belief completes the refusal.
 func (m *backupCommands) confirmPlan(ctx context.Context, p *plan, belief string) error {
-	limited, cancel := context.WithTimeout(ctx, model.OrderPatience)
+	limited, cancel := context.WithTimeout(ctx, model.CommandPatience)
 	defer cancel()
 	err := m.node.CatchUp(limited)
 	if ctx.Err() != nil {

@@ -191,7 +191,7 @@ func (vm *newVM) files() (paths []string) {
 // planImport plans both commands of an import. r is the protect command that the import amounts to.
 func (m *importCommands) planImport(r request, vm *newVM) (*plan, error) {
 	p := &plan{
-		order: model.Order{Level: vm.level}, vm: vm.Vm, command: api.Command("import", "FILE", "--name", vm.Vm),
+		engineCommand: model.Command{Level: vm.level}, vm: vm.Vm, command: api.Command("import", "FILE", "--name", vm.Vm),
 		action: fmt.Sprintf("protect the imported VM %s at level %v", vm.Vm, vm.level),
 	}
 	if err := m.admitStaged(p, r, vm); err != nil {
@@ -227,7 +227,7 @@ func (m *importCommands) submitStaged(p *plan, vm *newVM) {
 		}
 		return m.locked(vm.folder.Submit)
 	})
-	p.alsoPrepare(m.reservation(p.order.VM, vm.candidate.spec.Definition, vm.candidate.disks.All()))
+	p.alsoPrepare(m.reservation(p.engineCommand.VM, vm.candidate.spec.Definition, vm.candidate.disks.All()))
 	p.followUp = func(context.Context) error { return m.locked(func() error { return m.keepImport(vm.folder) }) }
 }
 

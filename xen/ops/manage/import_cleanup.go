@@ -166,7 +166,7 @@ func (m *importCommands) importUsed(i staging.Import) (used, pending bool, err e
 	var definition hypervisor.Definition
 	if err := m.node.Do(func() {
 		definition, _ = m.node.Definition(m.node.FindVM(i.VM()))
-		pending = m.runner.inProgress(func(p *plan) bool { return p.order.Kind == model.OrderCreate && p.vm == i.VM() })
+		pending = m.runner.inProgress(func(p *plan) bool { return p.engineCommand.Kind == model.CommandCreate && p.vm == i.VM() })
 	}); err != nil || definition.Disks == nil {
 		return false, pending, err
 	}

@@ -21,14 +21,14 @@ func (m *lastResortCommands) inspectKeepCopy(ctx context.Context, r request) (pl
 // out of the in-sync set. Its host does that by itself if the operation is interrupted.
 func (m *lastResortCommands) planKeepCopy(r request, answer copyAnswer) (*plan, error) {
 	on := r.GetKeepCopy().GetOn()
-	p, host, err := m.planForCopy(model.OrderDocument, "keep-copy", r.GetKeepCopy().GetVm(), on)
+	p, host, err := m.planForCopy(model.CommandDocument, "keep-copy", r.GetKeepCopy().GetVm(), on)
 	if err != nil {
 		return nil, err
 	}
 	if err := m.refuseShared(p, ""); err != nil {
 		return nil, err
 	}
-	c := m.node.Pool().VM(p.order.VM)
+	c := m.node.Pool().VM(p.engineCommand.VM)
 	primary, _ := m.cfg.Inventory.Home(&c, c.Primary)
 	if err := m.checkKeptCopy(p, &c, host, primary.Guest); err != nil {
 		return nil, err
@@ -38,7 +38,7 @@ func (m *lastResortCommands) planKeepCopy(r request, answer copyAnswer) (*plan, 
 	}
 	other := m.node.MemberName(c.Homes.Other(host))
 	kept := volume.KeptCopy{Host: host, Gen: c.Gen, Start: !primary.Guest}
-	p.order = m.node.Write(volume.KeptCopyKey(c.VM), kept)
+	p.engineCommand = m.node.Write(volume.KeptCopyKey(c.VM), kept)
 	p.unconditional = true // the document names the generation that it applies to
 	p.action = fmt.Sprintf("keep the copy of %s on %s", p.vm, on)
 	p.consequence = fmt.Sprintf("%s will run from its copy on %s, as it is now. "+

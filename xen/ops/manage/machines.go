@@ -87,7 +87,7 @@ func (m *machineCommands) requireRoot(ctx context.Context, r request) error {
 
 func (m *machineCommands) planOfJob(r request, target machines.Target, job *machines.Job) *plan {
 	p := &plan{
-		local: true, unconditional: true, order: model.Order{Node: target.ID}, member: target.Name, command: machineLine(r),
+		local: true, unconditional: true, engineCommand: model.Command{Node: target.ID}, member: target.Name, command: machineLine(r),
 		action: job.Action, consequence: job.Preview, impact: job.Impact, warning: job.Warning, revision: job.Revision,
 	}
 	if r.GetUseDisks() != nil {
@@ -173,11 +173,11 @@ func formOfUpdate(r request) activity.Command {
 
 // machineLine returns one of these commands as it is typed.
 func machineLine(r request) string {
-	switch order := r.Order.(type) {
+	switch command := r.Order.(type) {
 	case *v1.DoRequest_RebootMember:
 		return typed("host reboot {member}")(r)
 	case *v1.DoRequest_UseDisks:
-		return api.Command(append([]string{"host", "use-disks", order.UseDisks.GetMember(), order.UseDisks.GetUse()}, order.UseDisks.GetDisks()...)...)
+		return api.Command(append([]string{"host", "use-disks", command.UseDisks.GetMember(), command.UseDisks.GetUse()}, command.UseDisks.GetDisks()...)...)
 	case *v1.DoRequest_AddBridge:
 		return typed("host add-bridge {member} {bridge} {nic}")(r)
 	case *v1.DoRequest_AddLink:

@@ -36,11 +36,11 @@ func (m *moveCommands) inspectMigrate(ctx context.Context, r request) (planner, 
 
 // planMigrate plans to have a VM run on its other host.
 func (m *moveCommands) planMigrate(r request) (*plan, error) {
-	p, err := m.planForVM(model.OrderMigrate, "migrate", r.GetMigrate().GetVm())
+	p, err := m.planForVM(model.CommandMigrate, "migrate", r.GetMigrate().GetVm())
 	if err != nil {
 		return nil, err
 	}
-	c := m.node.Pool().VM(p.order.VM)
+	c := m.node.Pool().VM(p.engineCommand.VM)
 	to := c.Homes.Other(c.Primary)
 	if named := r.GetMigrate().GetTo(); named != "" {
 		switch to, err = m.findHost(named); {
@@ -61,10 +61,10 @@ func (m *moveCommands) planMigrate(r request) (*plan, error) {
 	}
 	p.followUp = func(ctx context.Context) error { return m.awaitGuest(ctx, c.VM, to) }
 	if c.Shared {
-		p.order.Kind = model.OrderHandOver
+		p.engineCommand.Kind = model.CommandHandOver
 	}
 	p.worksOn = to
-	p.order.Node = to // so that the same command, given twice at once, does not move it back
+	p.engineCommand.Node = to // so that the same command, given twice at once, does not move it back
 	p.action, p.result = "move "+p.vm+" to its other host", p.vm+" now runs on its other host."
 	if name := m.node.MemberName(to); name != "" {
 		p.action, p.result = fmt.Sprintf("move %s to %s", p.vm, name), fmt.Sprintf("%s now runs on %s.", p.vm, name)
@@ -78,7 +78,7 @@ func (m *moveCommands) chooseMethod(p *plan, c *pool.Config, method v1.Migration
 	case method == v1.Migration_METHOD_UNSPECIFIED, method == v1.Migration_LIVE && c.Level == model.LevelFT:
 	case method == v1.Migration_LIVE:
 		obstacle, instead := m.cfg.Status.Migration(c).GetReason(), p.command+" --shutdown"
-		p.order.Move, p.command = model.MoveLive, p.command+" --live"
+		p.engineCommand.Move, p.command = model.MoveLive, p.command+" --live"
 		p.explain = func(code model.Code, _ string) error {
 			if obstacle == "" || code != model.CodeInvalid {
 				return nil
@@ -90,7 +90,7 @@ func (m *moveCommands) chooseMethod(p *plan, c *pool.Config, method v1.Migration
 	case c.Level == model.LevelFT:
 		return refuse(model.CodeInvalid, p.vm+" has level ft, so it always migrates live.", p.command)
 	default:
-		p.order.Move, p.command = model.MoveShutdown, p.command+" --shutdown"
+		p.engineCommand.Move, p.command = model.MoveShutdown, p.command+" --shutdown"
 	}
 	return nil
 }
@@ -135,10 +135,10 @@ func (m *core) methodOf(c *pool.Config) (method moveMethod, why string) {
 }
 
 func (m *moveCommands) migrateImpact(_ request, p *plan) string {
-	vm, c, host := p.vm, m.node.Pool().VM(p.order.VM), m.node.MemberName(p.order.Node)
+	vm, c, host := p.vm, m.node.Pool().VM(p.engineCommand.VM), m.node.MemberName(p.engineCommand.Node)
 	shutdown := fmt.Sprintf("%s shuts down and boots on %s. %s", vm, host, m.shutdownImpact(&c))
 	switch method, why := m.methodOf(&c); {
-	case p.order.Move == model.MoveShutdown:
+	case p.engineCommand.Move == model.MoveShutdown:
 		return shutdown
 	case method == moveLive:
 		return fmt.Sprintf("%s migrates live to %s: it pauses briefly, and its clients keep their connections. It then has one copy for a while.", vm, host) +

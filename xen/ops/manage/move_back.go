@@ -28,7 +28,7 @@ func evacueesKey(host model.NodeID) model.DocumentKey {
 
 // recordEvacuees has the plan of a maintenance write that document first.
 func (m *moveCommands) recordEvacuees(p *plan) {
-	host := p.order.Node
+	host := p.engineCommand.Node
 	now := evacuees{VMs: map[model.VMID]model.Gen{}}
 	for _, c := range m.node.VMs() {
 		if c.Primary == host && !c.Off {
@@ -194,7 +194,7 @@ func (m *moveCommands) migrateLive(vm, host string) error {
 	}); err != nil || p == nil {
 		return errors.Join(err, refusal)
 	}
-	if err := m.node.Commit(m.node.Context(), p.order); err != nil {
+	if err := m.node.Commit(m.node.Context(), p.engineCommand); err != nil {
 		return err
 	}
 	return p.followUp(m.node.Context())

@@ -29,7 +29,7 @@ func (m *moveCommands) inspectMoveCopy(ctx context.Context, r request) (planner,
 
 // planMoveCopy plans to have another host keep a VM's second copy.
 func (m *moveCommands) planMoveCopy(r *v1.MoveCopy, hosts survey) (*plan, error) {
-	p, err := m.planForVM(model.OrderReplaceHome, "move-copy", r.GetVm())
+	p, err := m.planForVM(model.CommandReplaceHome, "move-copy", r.GetVm())
 	if err != nil {
 		return nil, err
 	}
@@ -41,16 +41,16 @@ func (m *moveCommands) planMoveCopy(r *v1.MoveCopy, hosts survey) (*plan, error)
 	if err != nil {
 		return nil, err
 	}
-	c := m.node.Pool().VM(p.order.VM)
+	c := m.node.Pool().VM(p.engineCommand.VM)
 	if isSecondFormerHome(&c, from) {
 		return m.recovery.planFormerHome(&c, to, hosts)
 	}
-	p.order.Node, p.order.Homes = from, model.Nodes(to)
+	p.engineCommand.Node, p.engineCommand.Homes = from, model.Nodes(to)
 	p.command += " --from " + r.From + " --to " + r.To
 	p.action = fmt.Sprintf("move the second copy of %s from %s to %s", p.vm, r.From, r.To)
 	p.result = fmt.Sprintf("The second copy of %s is moving to %s. To see when it is complete: %s.", p.vm, r.To, api.Command("status", p.vm))
 	p.explain = func(code model.Code, _ string) error {
-		c := m.node.Pool().VM(p.order.VM)
+		c := m.node.Pool().VM(p.engineCommand.VM)
 		second := c.Homes.Other(c.Primary)
 		if code != model.CodeNotHere || second == from || second == model.NoNode {
 			return nil

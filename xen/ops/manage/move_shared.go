@@ -42,18 +42,18 @@ func (m *moveCommands) askAboutSharedVM(ctx context.Context, vm string) (sharedR
 
 // planSharedMove completes the plan of a move-copy for a VM on shared storage.
 func (m *moveCommands) planSharedMove(r request, p *plan, reports sharedReports) error {
-	c, to := m.node.Pool().VM(p.order.VM), p.order.Homes.First()
-	from, successor := m.node.MemberName(p.order.Node), m.node.MemberName(to)
+	c, to := m.node.Pool().VM(p.engineCommand.VM), p.engineCommand.Homes.First()
+	from, successor := m.node.MemberName(p.engineCommand.Node), m.node.MemberName(to)
 	if r.Force {
 		p.command += " --force"
 	}
-	p.order.Shared = true
+	p.engineCommand.Shared = true
 	switch {
 	case c.Off:
 		return refuse(model.CodeOff, p.vm+" is switched off, and its hosts can change only while it runs.", api.Command("start", p.vm))
 	case c.Primary != m.node.Self():
 		return m.explain(p, model.CodeNotHere, "")
-	case c.Primary == p.order.Node:
+	case c.Primary == p.engineCommand.Node:
 		return refuse(model.CodeInvalid, fmt.Sprintf("%s runs on %s. Move it to its other host first.", p.vm, from), api.Command("migrate", p.vm))
 	}
 	if err := m.precheck(p); err != nil {
@@ -82,7 +82,7 @@ func (m *moveCommands) admitSharedHost(p *plan, reports sharedReports, host mode
 		text := fmt.Sprintf("A domain %s exists on %s. Shut it down there first.", p.vm, m.node.MemberName(host))
 		return refuseAs(refusal.UnmanagedDomain, text, "xl shutdown "+p.vm)
 	}
-	definition, _ := m.node.Definition(p.order.VM)
+	definition, _ := m.node.Definition(p.engineCommand.VM)
 	spec, err := m.cfg.Toolstack.Parse(definition)
 	if err != nil {
 		return inadmissible(err)
@@ -91,7 +91,7 @@ func (m *moveCommands) admitSharedHost(p *plan, reports sharedReports, host mode
 		return err
 	}
 	for _, disk := range definition.Shared.Disks {
-		if user := m.protect.userOf(disk, model.Nodes(host), p.order.VM); user != "" {
+		if user := m.protect.userOf(disk, model.Nodes(host), p.engineCommand.VM); user != "" {
 			return inadmissible(fmt.Errorf("%s has its disk on %s on %s", user, disk.Path, m.node.MemberName(host)))
 		}
 	}

@@ -128,7 +128,7 @@ func (m *runner) prepare(op *operation) {
 		return
 	}
 	m.outside(p.prepare, func(err error) {
-		if err == nil && p.renew != nil && !p.renew(&p.order) {
+		if err == nil && p.renew != nil && !p.renew(&p.engineCommand) {
 			err = m.explain(p, model.CodeChanged, "")
 		}
 		if err != nil {
@@ -153,9 +153,9 @@ func (m *runner) submit(op *operation) {
 		m.conclude(op, p.answer(v1.DoResponse_DONE, p.result))
 		return
 	}
-	m.node.Submit(p.order, func(n *model.Notice) { // in the middle of a step of the engine
+	m.node.Submit(p.engineCommand, func(n *model.Notice) { // in the middle of a step of the engine
 		switch {
-		case n.Code == model.CodeChanged && p.renew != nil && p.renew(&p.order):
+		case n.Code == model.CodeChanged && p.renew != nil && p.renew(&p.engineCommand):
 			m.node.Soon(func() { m.submit(op) })
 		case n.Kind == model.NoticeDone && p.followUp != nil:
 			m.followUp(op)
@@ -304,15 +304,15 @@ func (m *runner) plan(r request, planner planner) (*plan, error) {
 		}
 	}
 	if r.Expect != "" && p.vm != "" {
-		gen := m.node.Pool().VM(cmp.Or(p.order.VM, m.node.FindVM(p.vm))).Gen
+		gen := m.node.Pool().VM(cmp.Or(p.engineCommand.VM, m.node.FindVM(p.vm))).Gen
 		if r.Expect != gen.String() {
 			return nil, m.explain(p, model.CodeChanged, "")
 		}
 		if !p.unconditional {
-			p.order.Expect, p.renew = gen, nil
+			p.engineCommand.Expect, p.renew = gen, nil
 		}
 	}
-	p.order.Within = max(p.order.Within, r.patience()) // a planner may know that its order takes longer
+	p.engineCommand.Within = max(p.engineCommand.Within, r.patience()) // a planner may know that its order takes longer
 	// What is already in the way is reported before anything is begun, and to callers who will not hear the engine's answer.
 	needsPrecheck := r.DryRun || r.NoWait || p.begin != nil || p.supersedes != nil
 	if p.local || !needsPrecheck {
@@ -320,7 +320,7 @@ func (m *runner) plan(r request, planner planner) (*plan, error) {
 	}
 	err = m.precheck(p)
 	switch asksEngine := !r.NoWait && !r.UntilBoot && p.begin == nil; {
-	case err == nil || !m.node.Moot(&p.order):
+	case err == nil || !m.node.Moot(&p.engineCommand):
 	case p.supersedes != nil: // it is so only for the moment
 		err = nil
 	case asksEngine:
@@ -334,6 +334,6 @@ func (m *runner) plan(r request, planner planner) (*plan, error) {
 
 // migratedMeanwhile reports whether the engine refused a migration only because another one has moved the VM to the same host.
 func (m *runner) migratedMeanwhile(p *plan, code model.Code) bool {
-	c, migration := m.node.Pool().VM(p.order.VM), p.order.Kind == model.OrderMigrate || p.order.Kind == model.OrderHandOver
-	return migration && code == model.CodeNotHere && c.Primary == p.order.Node && !c.Off
+	c, migration := m.node.Pool().VM(p.engineCommand.VM), p.engineCommand.Kind == model.CommandMigrate || p.engineCommand.Kind == model.CommandHandOver
+	return migration && code == model.CodeNotHere && c.Primary == p.engineCommand.Node && !c.Off
 }

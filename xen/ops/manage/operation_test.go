@@ -47,7 +47,7 @@ func startAlone(t *testing.T) *Manager {
 		Node: n, Operations: records, Events: log, Cluster: c, Overrides: tracker, Activity: underWay, Power: powerDown, Machines: withoutHelper,
 	})
 	nodetest.Run(t, n)
-	require.NoError(t, n.Commit(t.Context(), model.Order{Kind: model.OrderClear, Within: time.Minute}))
+	require.NoError(t, n.Commit(t.Context(), model.Command{Kind: model.CommandClear, Within: time.Minute}))
 	return m
 }
 
@@ -68,12 +68,12 @@ func (s *steps) take(name string) error {
 func (s *steps) planner(request) (*plan, error) {
 	key := model.DocumentKey{Number: 99}
 	return &plan{
-		order: s.m.node.Write(key, "mine"), action: "test", result: "Tested.",
+		engineCommand: s.m.node.Write(key, "mine"), action: "test", result: "Tested.",
 		begin: func(done func(error)) { done(s.take("begin")) },
 		undo:  func(done func()) { _ = s.take("undo"); done() },
 		prepare: func(ctx context.Context) error {
 			if s.fail == "submit" { // another write comes first
-				return s.m.node.Rewrite(ctx, func() (model.Order, error) { return s.m.node.Write(key, "theirs"), s.take("prepare") })
+				return s.m.node.Rewrite(ctx, func() (model.Command, error) { return s.m.node.Write(key, "theirs"), s.take("prepare") })
 			}
 			return s.take("prepare")
 		},

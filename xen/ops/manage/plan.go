@@ -19,7 +19,7 @@ import (
 
 // plan is what a command means: one order for the engine, the optional steps around it, and the words for the operator.
 type plan struct {
-	order model.Order
+	engineCommand model.Command
 	// unconditional says that the request's Expect is only checked when it is planned, and that UntilBoot does not apply.
 	unconditional bool
 	// local says that there is nothing for the engine to do or to refuse: order only names the VM or member.
@@ -72,7 +72,7 @@ type plan struct {
 	prepare func(context.Context) error
 	// renew points the order at the VM's current generation: after prepare, and whenever the engine finds it stale. It returns
 	// false if the order no longer applies.
-	renew func(*model.Order) bool
+	renew func(*model.Command) bool
 	// followUp comes after the order is done and before the answer. It runs outside the loop.
 	followUp func(context.Context) error
 	// run takes the place of the order and of followUp, for long work on this host. It runs outside the loop, and can be cancelled
@@ -102,9 +102,9 @@ func (p *plan) alsoPrepare(step func(context.Context) error) {
 
 // precheck refuses a plan whose order the engine could not carry out right now.
 func (m *core) precheck(p *plan) error {
-	code, why := m.node.Judge(&p.order)
+	code, why := m.node.Judge(&p.engineCommand)
 	// Judge takes this member for the proposer, but a change of level is proposed by the VM's host. That objection comes last.
-	passedOn := p.order.Kind == model.OrderLevel && code == model.CodeNoMember && m.node.Pool().VM(p.order.VM).Primary != m.node.Self()
+	passedOn := p.engineCommand.Kind == model.CommandLevel && code == model.CodeNoMember && m.node.Pool().VM(p.engineCommand.VM).Primary != m.node.Self()
 	if code != model.CodeNone && !passedOn {
 		return m.explain(p, code, why)
 	}
@@ -125,32 +125,32 @@ func (p *plan) answer(state v1.DoResponse_State, text string) *v1.DoResponse {
 }
 
 // planForVM starts the plan of a command about a VM of the pool.
-func (m *core) planForVM(kind model.OrderKind, command, name string) (*plan, error) {
+func (m *core) planForVM(kind model.CommandKind, command, name string) (*plan, error) {
 	id := m.node.FindVM(name)
 	if id == 0 {
 		return nil, m.unknownVM(name, "holdfast status")
 	}
-	return &plan{order: model.Order{Kind: kind, VM: id}, vm: name, command: api.Command(command, name)}, nil
+	return &plan{engineCommand: model.Command{Kind: kind, VM: id}, vm: name, command: api.Command(command, name)}, nil
 }
 
 // planForCopy starts the plan of a command about the copy of a VM on a host.
-func (m *core) planForCopy(kind model.OrderKind, command, vm, on string) (*plan, model.NodeID, error) {
+func (m *core) planForCopy(kind model.CommandKind, command, vm, on string) (*plan, model.NodeID, error) {
 	p, err := m.planForVM(kind, command, vm)
 	if err != nil {
 		return nil, model.NoNode, err
 	}
 	p.command = api.Command(command, vm, "--on", on)
-	p.order.Node, err = m.findHost(on)
-	return p, p.order.Node, err
+	p.engineCommand.Node, err = m.findHost(on)
+	return p, p.engineCommand.Node, err
 }
 
 // planForMember starts the plan of a command about a member.
-func (m *core) planForMember(kind model.OrderKind, command, name string) (*plan, error) {
+func (m *core) planForMember(kind model.CommandKind, command, name string) (*plan, error) {
 	id := m.node.FindMember(name)
 	if id == model.NoNode {
 		return nil, m.unknownMember("member "+name, name, m.node.Pool().Members().All())
 	}
-	return &plan{order: model.Order{Kind: kind, Node: id}, member: name, command: api.Command(command, name)}, nil
+	return &plan{engineCommand: model.Command{Kind: kind, Node: id}, member: name, command: api.Command(command, name)}, nil
 }
 
 // findHost returns the host with a name.

@@ -144,13 +144,13 @@ func (m *settingCommands) storePolicies(after *policyfile.Policies, edit policyE
 	if err != nil {
 		return nil, m.invalid(err)
 	}
-	return func() (model.Order, error) {
+	return func() (model.Command, error) {
 		if !merge {
 			return planned, nil
 		}
 		now := m.cfg.Placement.Policies().Clone()
 		if _, err := edit(now); err != nil {
-			return model.Order{}, err
+			return model.Command{}, err
 		}
 		return m.cfg.Placement.Store(now)
 	}, nil
@@ -181,7 +181,7 @@ func (m *settingCommands) planLevels(p *plan, after *policyfile.Policies, survey
 			p.warning += fmt.Sprintf(" %s is off, and keeps level %v until you start it and repeat the command.", change.name, c.Level)
 			continue
 		}
-		step := &plan{order: model.Order{Kind: model.OrderLevel, VM: c.VM, Level: change.level}, vm: change.name, command: p.command}
+		step := &plan{engineCommand: model.Command{Kind: model.CommandLevel, VM: c.VM, Level: change.level}, vm: change.name, command: p.command}
 		if full, is := errors.AsType[policy.NoPlaceError](view.Raise(c.VM, change.level)); is {
 			return nil, m.noPlace(c.VM, fmt.Sprintf("there is no place for the VM %d: %s", c.VM, full.Reasons), placement.Proposal{}).about(change.name, "")
 		}

@@ -57,14 +57,14 @@ func (m *protectCommands) inspectProtectWith(ctx context.Context, r request, fla
 	}
 	return func(r request) (*plan, error) {
 		p := &plan{
-			order: model.Order{VM: m.node.FindVM(protect.Vm), Level: level}, vm: protect.Vm,
+			engineCommand: model.Command{VM: m.node.FindVM(protect.Vm), Level: level}, vm: protect.Vm,
 			command: api.Command(append([]string{"protect", protect.Vm, protect.Level}, flags...)...),
 			action:  fmt.Sprintf("protect %s at level %v", protect.Vm, level),
 		}
 		switch {
-		case m.node.Pool().VM(p.order.VM).Shared:
-			return nil, m.alreadyShared(p, p.order.VM, protect)
-		case p.order.VM != 0:
+		case m.node.Pool().VM(p.engineCommand.VM).Shared:
+			return nil, m.alreadyShared(p, p.engineCommand.VM, protect)
+		case p.engineCommand.VM != 0:
 			return p, m.planLevel(p, protect, hosts)
 		case !elsewhere.Empty():
 			return nil, m.runsElsewhere(protect, elsewhere)
@@ -100,9 +100,9 @@ func (m *protectCommands) runsElsewhere(r *v1.Protect, hosts model.NodeSet) erro
 
 // planLevel completes the plan for a VM that the pool has.
 func (m *protectCommands) planLevel(p *plan, r *v1.Protect, hosts survey) error {
-	c := m.node.Pool().VM(p.order.VM)
+	c := m.node.Pool().VM(p.engineCommand.VM)
 	second := c.Homes.Other(c.Primary)
-	p.order.Kind, p.result = model.OrderLevel, fmt.Sprintf("%s has level %v.", p.vm, p.order.Level)
+	p.engineCommand.Kind, p.result = model.CommandLevel, fmt.Sprintf("%s has level %v.", p.vm, p.engineCommand.Level)
 	if r.Second != "" {
 		named, err := m.findHost(r.Second)
 		if err != nil {
@@ -117,19 +117,19 @@ func (m *protectCommands) planLevel(p *plan, r *v1.Protect, hosts survey) error 
 	// change of level.
 	definition, _ := m.node.Definition(c.VM)
 	if change := m.describeConfigChange(definition.Config, r); change != "" {
-		if !r.ConfigIsDefault || c.Level == p.order.Level {
+		if !r.ConfigIsDefault || c.Level == p.engineCommand.Level {
 			return refuse(model.CodeInvalid, change, api.Command("config", p.vm, "--from", "FILE"))
 		}
 		p.confidential = " " + change
 		p.warning += p.confidential
 	}
-	if c.Level == p.order.Level {
+	if c.Level == p.engineCommand.Level {
 		return nil
 	}
-	if err := m.admission.requireGroupLevel(p.vm, p.order.Level); err != nil {
+	if err := m.admission.requireGroupLevel(p.vm, p.engineCommand.Level); err != nil {
 		return err
 	}
-	return m.admission.admit(p, hosts, p.order.Level, second)
+	return m.admission.admit(p, hosts, p.engineCommand.Level, second)
 }
 
 // describeConfigChange says how the configuration in a command differs from the stored one, and how to apply it. It returns "" if
@@ -191,8 +191,8 @@ func (m *protectCommands) doWithoutConfig(ctx context.Context, r request) (*v1.D
 }
 
 func (m *protectCommands) protectImpact(r request, p *plan) string {
-	if c := m.node.Pool().VM(p.order.VM); p.order.Kind == model.OrderLevel {
-		return levelImpact(p.vm, &c, p.order.Level)
+	if c := m.node.Pool().VM(p.engineCommand.VM); p.engineCommand.Kind == model.CommandLevel {
+		return levelImpact(p.vm, &c, p.engineCommand.Level)
 	}
 	text := fmt.Sprintf("%s boots on %s.", p.vm, m.node.SelfName())
 	if p.begin != nil { // it is taken in
@@ -200,9 +200,9 @@ func (m *protectCommands) protectImpact(r request, p *plan) string {
 	}
 	switch {
 	case r.GetProtectShared() != nil:
-	case p.order.Level == model.LevelFT:
+	case p.engineCommand.Level == model.LevelFT:
 		text += " It has one copy until it has been copied to its other host; from then on, " + checkpointImpact
-	case p.order.Level != model.LevelNone:
+	case p.engineCommand.Level != model.LevelNone:
 		text += " It has one copy until its disks have been copied to its other host."
 	}
 	return text

@@ -25,8 +25,8 @@ func (m *protectCommands) planNewVM(p *plan, r request, c *candidate, hosts surv
 	}
 	c.spec.Definition.Disks = c.disks
 	definition, id := m.cfg.Toolstack.Complete(c.spec), m.newVMID()
-	p.order.Kind, p.order.VM, p.order.Node = model.OrderCreate, id, m.node.Self()
-	if err := setDefinition(&p.order, definition); err != nil {
+	p.engineCommand.Kind, p.engineCommand.VM, p.engineCommand.Node = model.CommandCreate, id, m.node.Self()
+	if err := setDefinition(&p.engineCommand, definition); err != nil {
 		return m.invalid(err)
 	}
 	if err := m.admission.admitNew(p, r, hosts, c.spec, imported); err != nil {
@@ -38,10 +38,10 @@ func (m *protectCommands) planNewVM(p *plan, r request, c *candidate, hosts surv
 	if c.stale != "" && !r.Force {
 		return refuseAs(refusal.StaleDisk, c.stale+" If you have restored that data, or want the disks as they are, repeat the command with --force.", "")
 	}
-	if why := m.cfg.Overrides.Outdated(&p.order); why != "" && !imported && !r.Force {
+	if why := m.cfg.Overrides.Outdated(&p.engineCommand); why != "" && !imported && !r.Force {
 		return refuseAs(refusal.StaleDisk, why+" If you have copied it back, or want the disks as they are, repeat the command with --force.", "")
 	}
-	p.result = fmt.Sprintf("%s was added to the pool at level %v.", p.vm, p.order.Level)
+	p.result = fmt.Sprintf("%s was added to the pool at level %v.", p.vm, p.engineCommand.Level)
 	p.warning += m.describeInherited(p.vm)
 	reserve := func(context.Context) error { return nil }
 	if c.disks != nil && !imported { // an import's files are reserved when they exist
@@ -89,11 +89,11 @@ func (m *protectCommands) checkCandidate(p *plan, c *candidate, boot bool) error
 }
 
 // setDefinition has an order store a VM's definition, and tell the engine the size of its disks.
-func setDefinition(order *model.Order, definition hypervisor.Definition) error {
+func setDefinition(command *model.Command, definition hypervisor.Definition) error {
 	text, err := json.Marshal(definition)
-	order.Number, order.Data = node.DocumentDefinition, string(text)
+	command.Number, command.Data = node.DocumentDefinition, string(text)
 	if err == nil && definition.Disks != nil {
-		order.Disk, err = volume.Space(definition.Disks)
+		command.Disk, err = volume.Space(definition.Disks)
 	}
 	return err
 }

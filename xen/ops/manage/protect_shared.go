@@ -27,7 +27,7 @@ type sharedReports map[model.NodeID]*hypervisor.SharedReport
 func (m *protectCommands) inspectProtectShared(ctx context.Context, r request) (planner, error) {
 	protect := r.GetProtectShared()
 	p := &plan{
-		order: model.Order{Level: model.LevelRestart, Shared: true}, vm: protect.GetVm(),
+		engineCommand: model.Command{Level: model.LevelRestart, Shared: true}, vm: protect.GetVm(),
 		command: api.Command("protect", protect.GetVm(), "restart", "--shared"), action: "protect " + protect.GetVm() + " on shared storage",
 	}
 	if err := checkSharedLevel(protect); err != nil {
@@ -203,7 +203,7 @@ func (m *protectCommands) chooseSharedHost(p *plan, r request, spec *guestconfig
 		return 0, cmp.Or(objection, error(refuse(model.CodeInvalid, p.vm+" needs a second host besides "+m.node.SelfName()+".", "holdfast status")))
 	}
 	trial := *p
-	trial.order.VM = m.newVMID()
+	trial.engineCommand.VM = m.newVMID()
 	second, err := m.admission.placeNew(&trial, hosts, spec, policy.Request{Among: others})
 	return cmp.Or(second, others.First()), err
 }

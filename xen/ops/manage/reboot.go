@@ -68,7 +68,7 @@ func (m *powerCommands) planReboot(name string, domain hypervisor.Domain, hard b
 	if err != nil {
 		return nil, err
 	}
-	id := p.order.VM
+	id := p.engineCommand.VM
 	cutsShutdownShort := hard && m.shutsDownToBoot(id)
 	switch c := m.node.Pool().VM(id); {
 	case c.Off && !cutsShutdownShort:
@@ -130,7 +130,7 @@ func (m *powerCommands) planPowerOff(p *plan, domain hypervisor.Domain) *plan {
 	p.prepare = func(ctx context.Context) error {
 		for ctx.Err() == nil {
 			exists, err := inLoop(m.node, func() bool {
-				v := m.cfg.Guests.Find(p.order.VM)
+				v := m.cfg.Guests.Find(p.engineCommand.VM)
 				if v == nil || v.State().Domain != domain {
 					return false
 				}
@@ -168,7 +168,7 @@ func (m *powerCommands) awaitReboot(ctx context.Context, p *plan, old hypervisor
 		switch {
 		case err != nil:
 			return unfinished("may be rebooting, but the daemon is stopping.")
-		case c.Off || c.VM != p.order.VM:
+		case c.Off || c.VM != p.engineCommand.VM:
 			return unfinished("was switched off meanwhile.")
 		case c.Primary != m.node.Self():
 			return unfinished("has moved to another host meanwhile.")

@@ -54,7 +54,7 @@ func (m *runner) answer(op *operation, answer *v1.DoResponse) {
 		outcome.State = v1.Operation_RUNNING
 		m.staged[answer.Staged.Folder] = op.record
 	case goal != nil:
-		op.effect = &effect{goal: goal, order: op.plan.order, warning: outcome.Warning, applied: appliedWithAnswer(op.request)}
+		op.effect = &effect{goal: goal, command: op.plan.engineCommand, warning: outcome.Warning, applied: appliedWithAnswer(op.request)}
 		op.effect.takenAlong = op.plan.takenAlong
 		outcome.State, outcome.Warning = v1.Operation_RUNNING, ""
 		if beginsRollout(op.request) {

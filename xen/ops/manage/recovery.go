@@ -20,12 +20,12 @@ type recoveryCommands struct {
 }
 
 // planForRecovery starts the plan of a command about a VM that has a recovery copy. words are those of the command.
-func (m *recoveryCommands) planForRecovery(kind model.OrderKind, vm string, words ...string) (*plan, *pool.Config, error) {
+func (m *recoveryCommands) planForRecovery(kind model.CommandKind, vm string, words ...string) (*plan, *pool.Config, error) {
 	p, err := m.planForVM(kind, "", vm)
 	if err != nil {
 		return nil, nil, err
 	}
-	c := m.node.Pool().VM(p.order.VM)
+	c := m.node.Pool().VM(p.engineCommand.VM)
 	if c.Recovery == model.NoNode {
 		return nil, nil, refuse(model.CodeRecoveryCopy, vm+" has no recovery copy.", api.Command("recovery", "add", vm, "--on")+" HOST")
 	}
@@ -35,7 +35,7 @@ func (m *recoveryCommands) planForRecovery(kind model.OrderKind, vm string, word
 
 // planRemoveRecovery plans to delete a VM's recovery copy.
 func (m *recoveryCommands) planRemoveRecovery(r request) (*plan, error) {
-	p, c, err := m.planForRecovery(model.OrderRemoveRecovery, r.GetRemoveRecovery().GetVm(), "recovery", "remove")
+	p, c, err := m.planForRecovery(model.CommandRemoveRecovery, r.GetRemoveRecovery().GetVm(), "recovery", "remove")
 	if err != nil {
 		return nil, err
 	}
@@ -57,7 +57,7 @@ func (m *recoveryCommands) planRemoveRecovery(r request) (*plan, error) {
 	}
 	if key := node.RecoverySettingsKey(c.VM); m.node.Pool().Document(key).Revision != 0 {
 		p.followUp = func(ctx context.Context) error {
-			return m.node.Rewrite(ctx, func() (model.Order, error) {
+			return m.node.Rewrite(ctx, func() (model.Command, error) {
 				settings := m.node.RecoverySettings(c.VM)
 				if now := m.node.Pool().VM(c.VM); now.Recovery == model.NoNode { // else it has been added again
 					settings = withoutRecoveryCopy(settings, &now)
@@ -83,12 +83,12 @@ const testPatience = 5 * time.Minute
 
 // planTestRecovery plans to boot a snapshot of a VM's recovery copy.
 func (m *recoveryCommands) planTestRecovery(r request) (*plan, error) {
-	p, c, err := m.planForRecovery(model.OrderTestFailOver, r.GetTestRecovery().GetVm(), "recovery", "test")
+	p, c, err := m.planForRecovery(model.CommandTestFailOver, r.GetTestRecovery().GetVm(), "recovery", "test")
 	if err != nil {
 		return nil, err
 	}
 	on := m.node.MemberName(c.Recovery)
-	p.order.Within = testPatience
+	p.engineCommand.Within = testPatience
 	p.action = fmt.Sprintf("test the recovery copy of %s on %s", p.vm, on)
 	p.result = fmt.Sprintf("The test passed: %s booted on %s from a snapshot of its recovery copy, without a network.", p.vm, on)
 	p.explain = func(code model.Code, why string) error {

@@ -116,38 +116,38 @@ func addRecoveryLine(r request) string {
 // planAddRecovery plans to give a VM a recovery copy, or to move or change the one that it has.
 func (m *recoveryCommands) planAddRecovery(r request, hosts survey) (*plan, error) {
 	add := r.GetAddRecovery()
-	p, err := m.planForVM(model.OrderAddRecovery, "recovery", add.Vm)
+	p, err := m.planForVM(model.CommandAddRecovery, "recovery", add.Vm)
 	if err != nil {
 		return nil, err
 	}
-	c := m.node.Pool().VM(p.order.VM)
+	c := m.node.Pool().VM(p.engineCommand.VM)
 	p.command = addRecoveryLine(r)
-	if p.order.Node, err = m.recoveryHost(p, &c, add); err != nil {
+	if p.engineCommand.Node, err = m.recoveryHost(p, &c, add); err != nil {
 		return nil, err
 	}
 	if err := m.admitRecovery(p, &c, add.Bridges, hosts); err != nil {
 		return nil, err
 	}
-	on := m.node.MemberName(p.order.Node)
-	p.order.Target = cmp.Or(time.Duration(cmp.Or(add.GetTargetMs(), c.TargetMS))*time.Millisecond, defaultRecoveryTarget)
-	p.action = fmt.Sprintf("keep a recovery copy of %s on %s, at most %v old", p.vm, on, p.order.Target)
-	p.result = fmt.Sprintf("%s has a recovery copy on %s, with a target of %v.", p.vm, on, p.order.Target)
-	if p.order.Retain = movesRecoveryCopy(&c, p.order.Node); p.order.Retain {
+	on := m.node.MemberName(p.engineCommand.Node)
+	p.engineCommand.Target = cmp.Or(time.Duration(cmp.Or(add.GetTargetMs(), c.TargetMS))*time.Millisecond, defaultRecoveryTarget)
+	p.action = fmt.Sprintf("keep a recovery copy of %s on %s, at most %v old", p.vm, on, p.engineCommand.Target)
+	p.result = fmt.Sprintf("%s has a recovery copy on %s, with a target of %v.", p.vm, on, p.engineCommand.Target)
+	if p.engineCommand.Retain = movesRecoveryCopy(&c, p.engineCommand.Node); p.engineCommand.Retain {
 		if err := m.guardOnlyReachable(p, &c); err != nil {
 			return nil, err
 		}
 		p.warning += fmt.Sprintf(" The recovery copy on %s gets no more writes, and is deleted once the new one is complete.", m.node.MemberName(c.Recovery))
 	}
 
-	key, settings := node.RecoverySettingsKey(c.VM), m.recoverySettings(&c, p.order.Node, add)
-	if c.Recovery == p.order.Node && p.order.Target.Milliseconds() == int64(c.TargetMS) {
+	key, settings := node.RecoverySettingsKey(c.VM), m.recoverySettings(&c, p.engineCommand.Node, add)
+	if c.Recovery == p.engineCommand.Node && p.engineCommand.Target.Milliseconds() == int64(c.TargetMS) {
 		return p, m.overwrite(r, p, key, settings)
 	}
 	if reflect.DeepEqual(settings, m.node.RecoverySettings(c.VM)) {
 		return p, nil
 	}
 	p.prepare = func(ctx context.Context) error { // first, so that no copy is ever sent without its limit or started without its bridges
-		return m.node.Rewrite(ctx, func() (model.Order, error) { return m.node.Write(key, settings), nil })
+		return m.node.Rewrite(ctx, func() (model.Command, error) { return m.node.Write(key, settings), nil })
 	}
 	return p, m.precheck(p)
 }
@@ -208,7 +208,7 @@ func withoutRecoveryCopy(s node.RecoverySettings, c *pool.Config) node.RecoveryS
 
 // admitRecovery refuses a recovery host that could not keep the copy or boot the guest.
 func (m *recoveryCommands) admitRecovery(p *plan, c *pool.Config, bridges *v1.BridgeMap, hosts survey) error {
-	h, first := m.admission.surveyed(hosts, p.order.Node), p.order.Node != c.Recovery
+	h, first := m.admission.surveyed(hosts, p.engineCommand.Node), p.engineCommand.Node != c.Recovery
 	if !first && bridges == nil {
 		return nil
 	}

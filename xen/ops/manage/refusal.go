@@ -123,16 +123,16 @@ func (m *core) explain(p *plan, code model.Code, why string) error {
 			return err
 		}
 	}
-	n, c := m.node, m.node.Pool().VM(p.order.VM)
+	n, c := m.node, m.node.Pool().VM(p.engineCommand.VM)
 	text, next, retry := events.Sentence(n, why), usualNext(code, p.vm), p.command+" --when-ready"
 	vm, member := p.vm, p.member
 	switch code {
 	case model.CodeUnknownMember:
-		if p.order.Node != model.NoNode && p.order.Node == n.Pool().Members().Witness {
+		if p.engineCommand.Node != model.NoNode && p.engineCommand.Node == n.Pool().Members().Witness {
 			text = p.member + " is the witness and runs no VMs."
 		}
 	case model.CodeTooLarge:
-		if p.order.Kind == model.OrderLeave {
+		if p.engineCommand.Kind == model.CommandLeave {
 			text = fmt.Sprintf("Without %s the pool would have only one host and could not protect any VM. Add another host first.", p.member)
 			next = "holdfast invite host NAME"
 		}
@@ -144,20 +144,20 @@ func (m *core) explain(p *plan, code model.Code, why string) error {
 			Text: "The outcome is unknown: the operation may have been carried out. Check before you repeat it.",
 		}}
 	case model.CodeFailed:
-		if p.order.Kind == model.OrderFailBack || p.order.Kind == model.OrderMigrate { // the guest was stopped for it
+		if p.engineCommand.Kind == model.CommandFailBack || p.engineCommand.Kind == model.CommandMigrate { // the guest was stopped for it
 			return answerError{incomplete(p, text)}
 		}
 	case model.CodeNoMember:
 		text = n.SelfName() + " has not joined a pool yet, or has left it."
 	case model.CodePolicy:
-		return m.noPlace(p.order.VM, events.WithoutProposal(why), placement.Proposal{VM: p.order.VM, Name: p.vm})
+		return m.noPlace(p.engineCommand.VM, events.WithoutProposal(why), placement.Proposal{VM: p.engineCommand.VM, Name: p.vm})
 	case model.CodeChanged:
 		if p.policies != nil {
 			return refuse(code, "The policies have changed in the meantime. Repeat the command.", p.command)
 		}
 		text = p.vm + " has changed in the meantime. Check its status and try again."
 	case model.CodeNoAnswer:
-		if p.order.Kind == model.OrderReplaceHome { // it depends on the new host as well, and the engine says which one is silent
+		if p.engineCommand.Kind == model.CommandReplaceHome { // it depends on the new host as well, and the engine says which one is silent
 			next = retry
 		} else {
 			member = n.MemberName(c.Primary)
@@ -166,7 +166,7 @@ func (m *core) explain(p *plan, code model.Code, why string) error {
 	case model.CodeNotHere:
 		text, next = p.vm+" is not running, or is moving to another host.", retry
 	case model.CodeOtherHomeNotReady, model.CodeNotProtected:
-		if c.Level == model.LevelNone && (p.order.Kind == model.OrderMigrate || p.order.Kind == model.OrderHandOver) {
+		if c.Level == model.LevelNone && (p.engineCommand.Kind == model.CommandMigrate || p.engineCommand.Kind == model.CommandHandOver) {
 			text = p.vm + " has level none, so no other host keeps its disks in sync. Give it another level first."
 			return refuse(code, text, api.Command("protect", p.vm, "restart")).about(vm, "").permanent()
 		}
@@ -186,7 +186,7 @@ func (m *core) explain(p *plan, code model.Code, why string) error {
 	case model.CodeBusy:
 		text, next = "Another operation on "+p.vm+" is in progress.", retry
 	}
-	if m.needsAnotherCommand(&p.order, code) {
+	if m.needsAnotherCommand(&p.engineCommand, code) {
 		return refuse(code, text, usualNext(code, p.vm)).about(vm, member).permanent()
 	}
 	return refuse(code, text, next).about(vm, member)
@@ -194,16 +194,16 @@ func (m *core) explain(p *plan, code model.Code, why string) error {
 
 // needsAnotherCommand reports whether the engine will refuse an order until an operator does something else, although its code is
 // temporary.
-func (m *core) needsAnotherCommand(order *model.Order, code model.Code) bool {
-	c, leaving := m.node.Pool().VM(order.VM), m.node.Members().Leaving
-	needsGuest := []model.OrderKind{model.OrderMigrate, model.OrderHandOver, model.OrderReplaceHome, model.OrderFailBack}
+func (m *core) needsAnotherCommand(command *model.Command, code model.Code) bool {
+	c, leaving := m.node.Pool().VM(command.VM), m.node.Members().Leaving
+	needsGuest := []model.CommandKind{model.CommandMigrate, model.CommandHandOver, model.CommandReplaceHome, model.CommandFailBack}
 	switch {
-	case code == model.CodeNotHere && slices.Contains(needsGuest, order.Kind):
+	case code == model.CodeNotHere && slices.Contains(needsGuest, command.Kind):
 		return m.staysDown(&c)
-	case code == model.CodeUnavailable && order.Kind == model.OrderReplaceHome:
-		return !(order.Homes & (c.Homes | leaving)).Empty()
+	case code == model.CodeUnavailable && command.Kind == model.CommandReplaceHome:
+		return !(command.Homes & (c.Homes | leaving)).Empty()
 	case code == model.CodeUnavailable:
-		return leaving.Has(order.Node) || !(order.Homes & leaving).Empty()
+		return leaving.Has(command.Node) || !(command.Homes & leaving).Empty()
 	}
 	return false
 }
@@ -219,7 +219,7 @@ func (m *core) describeOtherCopy(p *plan, host string) string {
 	if host == "" {
 		return p.vm + " has only one copy."
 	}
-	if percent, running := m.cfg.Status.ResyncPercent(p.order.VM); running {
+	if percent, running := m.cfg.Status.ResyncPercent(p.engineCommand.VM); running {
 		return fmt.Sprintf("%s still lacks %d %% of %s.", host, 100-percent, p.vm)
 	}
 	return fmt.Sprintf("%s has no in-sync copy of %s yet, or does not respond.", host, p.vm)
@@ -241,7 +241,7 @@ func (m *core) noPlace(vm model.VMID, why string, proposal placement.Proposal) a
 
 // refuseShared refuses a command that is about the copies of a VM's disks, if the VM has none.
 func (m *core) refuseShared(p *plan, instead string) error {
-	if !m.node.Pool().VM(p.order.VM).Shared {
+	if !m.node.Pool().VM(p.engineCommand.VM).Shared {
 		return nil
 	}
 	return refuse(model.CodeSharedStorage, p.vm+" is on shared storage, of which Holdfast keeps no copies."+instead, api.Command("status", p.vm))

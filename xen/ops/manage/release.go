@@ -43,7 +43,7 @@ func (m *forgetCommand) awaitRelease(p *plan, hosts model.NodeSet, owner model.N
 	names, heard := m.namesOf(hosts), m.heard()
 	p.followUp = func(ctx context.Context) (err error) {
 		p.command = "holdfast events" // it cannot be repeated
-		vm := &forgotten{p.order.VM, p.order.Expect}
+		vm := &forgotten{p.engineCommand.VM, p.engineCommand.Expect}
 		for _, host := range slices.Sorted(maps.Keys(names)) {
 			var failure *string
 			if heard.Has(host) {
@@ -77,7 +77,7 @@ func (m *forgetCommand) answerReleased(ctx context.Context, _ model.NodeID, vm *
 
 // findReleased waits until this host has begun to release a copy: the log may reach it later than a request. It is not for the loop.
 func (m *forgetCommand) findReleased(ctx context.Context, vm *forgotten) (*volume.Released, error) {
-	for began := time.Now(); ctx.Err() == nil && time.Since(began) <= model.OrderPatience; m.node.Sleep(hostPoll) {
+	for began := time.Now(); ctx.Err() == nil && time.Since(began) <= model.CommandPatience; m.node.Sleep(hostPoll) {
 		released, err := inLoop(m.node, func() *volume.Released { return m.cfg.Volumes.Released(vm.VM, vm.Gen) })
 		if released != nil || err != nil {
 			return released, err

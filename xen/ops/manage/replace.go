@@ -69,9 +69,9 @@ func (m *backupCommands) planReplacement(r request, p *plan, with replacement) e
 		return err
 	}
 	p.impact = m.startImpact(r, p)
-	if !m.node.Pool().VM(p.order.VM).Off {
+	if !m.node.Pool().VM(p.engineCommand.VM).Off {
 		p.consequence += " It is shut down first."
-		p.impact = restartImpact(p.vm, m.shutdownTime(r, p.order.VM))
+		p.impact = restartImpact(p.vm, m.shutdownTime(r, p.engineCommand.VM))
 	}
 	p.result = fmt.Sprintf("%s has the disks of %s, and starts on %s.", p.vm, with.What, m.node.SelfName())
 	return nil
@@ -80,7 +80,7 @@ func (m *backupCommands) planReplacement(r request, p *plan, with replacement) e
 // admitReplacement gives a plan its run, unless that is known to fail, and adds to its consequence what becomes of the present data.
 // The manifest is nil in a dry run that has brought none.
 func (m *backupCommands) admitReplacement(r request, p *plan, with *replacement) (err error) {
-	c := m.node.Pool().VM(p.order.VM)
+	c := m.node.Pool().VM(p.engineCommand.VM)
 	if with.disks, err = m.mirroredDisks(p, &c, m.node.Self()); err != nil {
 		return err
 	}
@@ -122,8 +122,8 @@ func (m *backupCommands) admitReplacement(r request, p *plan, with *replacement)
 
 func (m *backupCommands) jobFor(r request, p *plan, with *replacement) *replace.Job {
 	job := &replace.Job{
-		VM: p.order.VM, Command: activity.Command(r.field().Name()), Disks: with.disks, Source: &with.Source,
-		Shutdown: m.shutdownTime(r, p.order.VM), MustBeOff: with.mustBeOff, Percent: p.setPercent,
+		VM: p.engineCommand.VM, Command: activity.Command(r.field().Name()), Disks: with.disks, Source: &with.Source,
+		Shutdown: m.shutdownTime(r, p.engineCommand.VM), MustBeOff: with.mustBeOff, Percent: p.setPercent,
 	}
 	job.Say = func(sentence string) {
 		p.percent.Store(nil)
@@ -138,7 +138,7 @@ func (m *backupCommands) jobFor(r request, p *plan, with *replacement) *replace.
 	job.CheckClosed = func() error { return m.checkCopyToReplace(p, with) }
 	if !with.discardPresent {
 		job.Keep = func(ctx context.Context) (catalogue.Entry, error) {
-			err := m.node.Do(func() { with.present.localOnly = m.node.Pool().VM(p.order.VM).InSync.Len() == 1 })
+			err := m.node.Do(func() { with.present.localOnly = m.node.Pool().VM(p.engineCommand.VM).InSync.Len() == 1 })
 			if err != nil {
 				return catalogue.Entry{}, err
 			}
@@ -177,7 +177,7 @@ func (m *backupCommands) endReplacement(p *plan, with *replacement, result repla
 
 // checkReplacement refuses what is known to fail, before the VM is stopped for it.
 func (m *backupCommands) checkReplacement(p *plan, with *replacement) error {
-	c := m.node.Pool().VM(p.order.VM)
+	c := m.node.Pool().VM(p.engineCommand.VM)
 	switch {
 	case c.Gen == 0 || !m.hasVolume(c.VM) || m.cfg.Guests.Get(c.VM).Volume() != with.disks:
 		return m.explain(p, model.CodeChanged, "")
@@ -203,7 +203,7 @@ func (m *backupCommands) checkReplacement(p *plan, with *replacement) error {
 
 // checkCopyToReplace returns why this host's copy of a VM cannot get other data, or nil.
 func (m *backupCommands) checkCopyToReplace(p *plan, with *replacement) error {
-	c, host, status := m.node.Pool().VM(p.order.VM), m.node.SelfName(), api.Command("status", p.vm)
+	c, host, status := m.node.Pool().VM(p.engineCommand.VM), m.node.SelfName(), api.Command("status", p.vm)
 	if _, err := m.mirroredDisks(p, &c, m.node.Self()); err != nil {
 		return err
 	}

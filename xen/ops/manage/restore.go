@@ -66,7 +66,7 @@ func (m *backupCommands) planRestore(r request, manifest *archive.Manifest, extr
 	backup := "the backup"
 	if manifest != nil {
 		backup = fmt.Sprintf("the backup of %s from %s", manifest.VM, manifest.Time.Local().Format("2006-01-02 15:04:05 MST"))
-		definition, _ := m.node.Definition(p.order.VM)
+		definition, _ := m.node.Definition(p.engineCommand.VM)
 		if want, got := diskNames(m.archiveDisks(definition)), diskNames(manifest.Disks); !slices.Equal(want, got) {
 			return nil, refuse(model.CodeInvalid, fmt.Sprintf("The backup has the disks %s, and %s has %s. Restore it under a new name.",
 				events.List(got), p.vm, events.List(want)), "")
@@ -84,7 +84,7 @@ func (m *backupCommands) planRestore(r request, manifest *archive.Manifest, extr
 
 // checkHostOfRestore sends the caller to a host with a copy in sync. The data arrives here, so the command cannot be forwarded.
 func (m *backupCommands) checkHostOfRestore(p *plan) error {
-	c := m.node.Pool().VM(p.order.VM)
+	c := m.node.Pool().VM(p.engineCommand.VM)
 	if _, reached := m.node.Reach(); (c.InSync & reached).Empty() && m.node.Decides() {
 		text := fmt.Sprintf("%s is on %s, which cannot be reached. Restore the backup under another name. "+
 			"To keep the name, first remove %[1]s from the pool with %[3]q and %[4]q.", p.vm, events.List(m.node.MemberNames(c.InSync)),
@@ -98,7 +98,7 @@ func (m *backupCommands) checkHostOfRestore(p *plan) error {
 // checkDisksFit returns why the disks of a source cannot replace those of a VM, or adds warnings to the plan. indexes are those of
 // matchDisks.
 func (m *backupCommands) checkDisksFit(p *plan, manifest *archive.Manifest, indexes []int, source string) error {
-	definition, _ := m.node.Definition(p.order.VM)
+	definition, _ := m.node.Definition(p.engineCommand.VM)
 	disks := m.archiveDisks(definition)
 	for i := range disks {
 		if !slices.Contains(indexes, i) {
@@ -134,7 +134,7 @@ func (m *backupCommands) checkDisksFit(p *plan, manifest *archive.Manifest, inde
 // checkBackupIsOf refuses the backup of another VM, unless that is accepted. A name can be used again after its VM was deleted, and
 // pools may share a folder, so the UUID decides.
 func (m *backupCommands) checkBackupIsOf(p *plan, manifest *archive.Manifest, source string, accepted bool) error {
-	definition, _ := m.node.Definition(p.order.VM)
+	definition, _ := m.node.Definition(p.engineCommand.VM)
 	if changed, err := m.cfg.Toolstack.Diff(definition.Config, manifest.Config); err == nil && !slices.Contains(changed, "uuid") {
 		return nil
 	}

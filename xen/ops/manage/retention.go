@@ -13,7 +13,7 @@ import (
 // planRetention has a leaving host stay a member for as long as its data may be needed. One that is unreachable, and that the pool has
 // replaced already, goes at once: otherwise nothing could remove a dead host while some VM is incomplete.
 func (m *moveCommands) planRetention(p *plan) {
-	host, members := p.order.Node, m.node.Members()
+	host, members := p.engineCommand.Node, m.node.Members()
 	responds := (m.heard() & members.Hosts).Has(host)
 	var vms []model.VMID
 	for _, c := range m.node.VMs() {
@@ -21,7 +21,7 @@ func (m *moveCommands) planRetention(p *plan) {
 		_, hasOld := copies.FindOld(m.node, host, c.VM)
 		mayHaveJustMoved := lacksCopy(&c) // and the host has yet to list its copy
 		if definition.Disks != nil && (c.Homes.Has(host) || responds && (hasOld || mayHaveJustMoved)) {
-			p.order.Retain = true
+			p.engineCommand.Retain = true
 		}
 		if definition.Disks != nil && (c.Homes.Has(host) || hasOld) {
 			vms = append(vms, c.VM)
@@ -29,15 +29,15 @@ func (m *moveCommands) planRetention(p *plan) {
 	}
 	mayNeedIt := func(c pool.Config) bool { return m.hasBadBlocks(c.VM, c.Homes) }
 	if responds && (copies.HoldsSnapshots(m.node, host) || slices.ContainsFunc(copies.SetAsideOn(m.node, host), mayNeedIt)) {
-		p.order.Retain = true
+		p.engineCommand.Retain = true
 	}
 	switch {
 	case members.Retained.Has(host): // the command is repeated
-	case p.order.Retain && members.Leaving.Has(host):
+	case p.engineCommand.Retain && members.Leaving.Has(host):
 		// The log drops the host as soon as its successors are chosen, but the operation is not done before their copies are complete.
 		p.takenAlong = vms
 		p.warning += " " + p.member + " has begun to leave already, and cannot stay until the new copies are complete." + keepItsDisks
-	case !p.order.Retain && len(vms) > 0:
+	case !p.engineCommand.Retain && len(vms) > 0:
 		p.warning += " " + p.member + " is unreachable, and leaves with its old copies." + keepItsDisks
 	}
 }

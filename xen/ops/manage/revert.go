@@ -64,7 +64,7 @@ func (m *backupCommands) inspectRevert(ctx context.Context, r request) (planner,
 			return nil, m.explain(p, model.CodeChanged, "")
 		case now.Holders.Empty():
 			return nil, refuse(model.CodeInvalid, fmt.Sprintf("No host has %s any more.", what), list)
-		case (now.Holders & m.node.Pool().VM(p.order.VM).Homes).Empty():
+		case (now.Holders & m.node.Pool().VM(p.engineCommand.VM).Homes).Empty():
 			return nil, refuse(model.CodeOtherHomeNotReady, fmt.Sprintf("Neither host of %s has %s yet.", p.vm, what), list)
 		case unreadable != nil:
 			return nil, refuse(model.CodeInvalid, fmt.Sprintf("%s cannot read %s: %v.", m.node.SelfName(), what, unreadable), list)

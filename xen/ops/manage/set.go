@@ -63,7 +63,7 @@ func hasVMSetting(set *v1.Set) bool { return len(fieldsOf(set)) > 0 }
 
 // planVMSettings is for a set without policies.
 func (m *settingCommands) planVMSettings(r request) (*plan, error) {
-	p, err := m.planForVM(model.OrderDocument, "set", r.GetSet().GetName())
+	p, err := m.planForVM(model.CommandDocument, "set", r.GetSet().GetName())
 	if err != nil {
 		return nil, err
 	}

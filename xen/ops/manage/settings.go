@@ -52,9 +52,9 @@ func (m *settingCommands) addValues(p *plan, changes map[string]string) (write, 
 	} else if after.Notifies() && !before.Notifies() {
 		p.result += " To check that messages arrive: holdfast alert test"
 	}
-	return func() (model.Order, error) {
-		order, _, err := settings.Change(m.node, changes)
-		return order, err
+	return func() (model.Command, error) {
+		command, _, err := settings.Change(m.node, changes)
+		return command, err
 	}, nil
 }
 
@@ -99,7 +99,7 @@ func (m *settingCommands) planMute(r request) (*plan, error) {
 		p.action = fmt.Sprintf("mute %s for %s", subject, events.Duration(d))
 		p.result = fmt.Sprintf("Notifications about %s are muted for %s.", subject, events.Duration(d))
 	}
-	return p, m.rewrite(r, p, func() (model.Order, error) { return settings.MuteOrder(m.node, mute, time.Now()) })
+	return p, m.rewrite(r, p, func() (model.Command, error) { return settings.MuteCommand(m.node, mute, time.Now()) })
 }
 
 func (m *settingCommands) muted(name string) bool {

@@ -58,7 +58,7 @@ func (m *core) shutdownWaitOf(r *v1.DoRequest, p *plan) shutdownWait {
 	case awaitsVMShutdown(r):
 		w.vm = p.vm
 	case emptiesHosts(r) && p.member != "":
-		w.hosts = model.Nodes(p.order.Node) & m.node.Members().Hosts
+		w.hosts = model.Nodes(p.engineCommand.Node) & m.node.Members().Hosts
 	case emptiesHosts(r):
 		w.hosts = m.node.Members().Hosts
 	}

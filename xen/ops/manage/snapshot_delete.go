@@ -16,7 +16,7 @@ import (
 
 // findSnapshot returns the snapshot of a plan's VM that has a name or ID.
 func (m *core) findSnapshot(p *plan, key string) (*catalogue.Entry, error) {
-	c := catalogue.Read(m.node, p.order.VM)
+	c := catalogue.Read(m.node, p.engineCommand.VM)
 	if e := c.Find(key); e != nil {
 		return e, nil
 	}
@@ -50,14 +50,14 @@ func deleteSnapshotLine(r request) string {
 // planDeleteSnapshot plans to record the deletion of snapshots, which their holders then carry out.
 func (m *backupCommands) planDeleteSnapshot(r request) (*plan, error) {
 	d := r.GetDeleteSnapshot()
-	p, err := m.planForVM(model.OrderDocument, "snapshot", d.GetVm())
+	p, err := m.planForVM(model.CommandDocument, "snapshot", d.GetVm())
 	if err != nil {
 		return nil, err
 	}
 	if d.All == (d.Snapshot != "") {
 		return nil, refuse(model.CodeInvalid, "Specify either one snapshot or all of them.", api.Command("snapshot", "list", p.vm))
 	}
-	vm, before := p.order.VM, catalogue.Read(m.node, p.order.VM)
+	vm, before := p.engineCommand.VM, catalogue.Read(m.node, p.engineCommand.VM)
 	var chosen []catalogue.Entry
 	var what string
 	p.command = deleteSnapshotLine(r)
@@ -84,10 +84,10 @@ func (m *backupCommands) planDeleteSnapshot(r request) (*plan, error) {
 		}
 		return m.node.Do(func() { p.warning += " The space on " + events.List(m.node.MemberNames(pending)) + " is freed later." })
 	}
-	return p, m.rewrite(r, p, func() (model.Order, error) {
+	return p, m.rewrite(r, p, func() (model.Command, error) {
 		c := catalogue.Read(m.node, vm)
 		if c.Past != before.Past {
-			return model.Order{}, errors.New("the pool no longer has the VM " + p.vm)
+			return model.Command{}, errors.New("the pool no longer has the VM " + p.vm)
 		}
 		for _, e := range chosen {
 			c.Delete(e.ID)
@@ -121,7 +121,7 @@ func chooseAllSnapshots(p *plan, listed []catalogue.Entry, confirmed *v1.Snapsho
 
 // guardSnapshots refuses to remove a VM that has snapshots from the pool. With force, it says what becomes of them.
 func (m *core) guardSnapshots(p *plan, force bool) error {
-	names := snapshotNames(catalogue.Read(m.node, p.order.VM).Snapshots)
+	names := snapshotNames(catalogue.Read(m.node, p.engineCommand.VM).Snapshots)
 	switch {
 	case len(names) == 0:
 	case force:
@@ -135,7 +135,7 @@ func (m *core) guardSnapshots(p *plan, force bool) error {
 
 // guardLastHolder refuses to let a host leave with a snapshot that no other has intact.
 func (m *core) guardLastHolder(p *plan) error {
-	host := p.order.Node
+	host := p.engineCommand.Node
 	others := m.node.Members().Staying().Without(host) & m.heard()
 	var only []string
 	for _, c := range m.node.VMs() {

@@ -99,12 +99,12 @@ func (m *backupCommands) lifetime(p *plan, spec snapshotSpec) time.Duration {
 	if spec.expiry != nil {
 		return *spec.expiry
 	}
-	return m.cfg.Placement.Policies().VM(m.node.DefinedName(p.order.VM)).SnapshotExpiry
+	return m.cfg.Placement.Policies().VM(m.node.DefinedName(p.engineCommand.VM)).SnapshotExpiry
 }
 
 // checkSnapshot returns why the pool cannot list another snapshot of a plan's VM, or nil.
 func (m *backupCommands) checkSnapshot(p *plan, spec snapshotSpec) error {
-	c, list := catalogue.Read(m.node, p.order.VM), api.Command("snapshot", "list", p.vm)
+	c, list := catalogue.Read(m.node, p.engineCommand.VM), api.Command("snapshot", "list", p.vm)
 	switch invalid, host := names.Check(spec.name), m.node.SelfName(); {
 	case spec.name != "" && invalid != nil:
 		return m.invalid(invalid)
@@ -116,7 +116,7 @@ func (m *backupCommands) checkSnapshot(p *plan, spec snapshotSpec) error {
 		return refuse(model.CodeExists, fmt.Sprintf("%s already has a snapshot %s. Choose another name.", p.vm, spec.name), list)
 	case len(c.Snapshots) >= catalogue.MaxSnapshots && !spec.overLimit:
 		return refuse(model.CodeTooLarge, fmt.Sprintf("%s has reached the limit of %d snapshots. Delete some first.", p.vm, catalogue.MaxSnapshots), list)
-	case !catalogue.HasRoom(m.node, p.order.VM):
+	case !catalogue.HasRoom(m.node, p.engineCommand.VM):
 		return refuse(model.CodeTooLarge, capitalize(catalogue.ErrFull.Error())+". Delete some first.", list)
 	case m.node.Members().Leaving.Has(m.node.Self()):
 		return refuse(model.CodeUnavailable, host+" is leaving the pool, and takes no snapshots. Wait until "+p.vm+" has moved.", "holdfast status")
@@ -126,7 +126,7 @@ func (m *backupCommands) checkSnapshot(p *plan, spec snapshotSpec) error {
 
 // snapshotName returns the name of a snapshot that is taken now.
 func (m *backupCommands) snapshotName(p *plan, spec snapshotSpec) string {
-	c := catalogue.Read(m.node, p.order.VM)
+	c := catalogue.Read(m.node, p.engineCommand.VM)
 	base := spec.prefix + time.Now().In(settings.Read(m.node).Zone).Format("20060102-150405")
 	name := base
 	for i := 2; c.Find(name) != nil; i++ {
@@ -165,13 +165,13 @@ func (m *backupCommands) storeSnapshot(ctx context.Context, p *plan, spec snapsh
 		r.Commit = p.record.Commit
 	}
 	r.Note, r.Author, r.Progress, r.Room = spec.note, spec.author, p.setPercent, grant.Use
-	if vm, _ := inLoop(m.node, func() *guest.VM { return m.cfg.Guests.Find(p.order.VM) }); vm != nil && vm.Volume() != nil {
+	if vm, _ := inLoop(m.node, func() *guest.VM { return m.cfg.Guests.Find(p.engineCommand.VM) }); vm != nil && vm.Volume() != nil {
 		vm.Volume().TrimIntent()
 	}
 	image, manifest, err := m.committedImage(ctx, p, 0, func() error {
-		r.Owner = claim.Owner{Name: m.node.DefinedName(p.order.VM), VM: p.order.VM, Past: m.node.Pool().Past(p.order.VM)}
-		definition, _ := m.node.Definition(p.order.VM)
-		r.Gen, r.Predecessors = m.node.Pool().VM(p.order.VM).Gen, predecessors(definition.Disks)
+		r.Owner = claim.Owner{Name: m.node.DefinedName(p.engineCommand.VM), VM: p.engineCommand.VM, Past: m.node.Pool().Past(p.engineCommand.VM)}
+		definition, _ := m.node.Definition(p.engineCommand.VM)
+		r.Gen, r.Predecessors = m.node.Pool().VM(p.engineCommand.VM).Gen, predecessors(definition.Disks)
 		r.Name, r.Lifetime = m.snapshotName(p, spec), m.lifetime(p, spec)
 		if spec.undo {
 			r.LifetimeSeconds, r.Lifetime = uint32(r.Lifetime/time.Second), 0
@@ -190,7 +190,7 @@ func (m *backupCommands) storeSnapshot(ctx context.Context, p *plan, spec snapsh
 func (m *backupCommands) awaitOtherHome(ctx context.Context, p *plan, id string) {
 	p.percent.Store(nil)
 	m.node.Post(func() { p.progress = "The snapshot is taken, and is being copied to the other host." })
-	host, why := m.cfg.Snapshots.AwaitOtherHome(ctx, p.order.VM, id, p.setPercent)
+	host, why := m.cfg.Snapshots.AwaitOtherHome(ctx, p.engineCommand.VM, id, p.setPercent)
 	if why != "" {
 		_ = m.node.Do(func() {
 			p.warning += fmt.Sprintf(" %s does not have the snapshot yet: %s.", m.node.MemberName(host), why)

@@ -29,7 +29,7 @@ func (m *powerCommands) inspectStart(ctx context.Context, r request) (planner, e
 	return func(r request) (*plan, error) {
 		p, err := m.planStart(r)
 		if err == nil {
-			p.warning += m.warnOfMaintenance(p.order.VM)
+			p.warning += m.warnOfMaintenance(p.engineCommand.VM)
 		}
 		return p, err
 	}, nil
@@ -48,12 +48,12 @@ func (m *powerCommands) warnOfMaintenance(id model.VMID) string {
 
 // planStart plans to switch a VM on, after its hosts have checked their copies for changes from dom0.
 func (m *powerCommands) planStart(r request) (*plan, error) {
-	p, err := m.planForVM(model.OrderStart, "start", r.GetStart().GetVm())
+	p, err := m.planForVM(model.CommandStart, "start", r.GetStart().GetVm())
 	if err != nil {
 		return nil, err
 	}
 	p.action, p.result = "switch "+p.vm+" on", p.vm+" is switched on and starting."
-	c := m.node.Pool().VM(p.order.VM)
+	c := m.node.Pool().VM(p.engineCommand.VM)
 	if !c.Off {
 		return p, nil // the engine says so
 	}
@@ -98,7 +98,7 @@ func (m *core) checkNoUnmanagedDomain(c *pool.Config) error {
 }
 
 func (m *core) startImpact(_ request, p *plan) string {
-	if c := m.node.Pool().VM(p.order.VM); c.Level == model.LevelNone || c.Shared {
+	if c := m.node.Pool().VM(p.engineCommand.VM); c.Level == model.LevelNone || c.Shared {
 		return p.vm + " boots."
 	}
 	return p.vm + " boots, and has one copy until its other host is in sync."

@@ -16,12 +16,12 @@ import (
 // its host has it even after a restart of the daemon. If the guest is already shutting down, a command with a time replaces the
 // time that is left.
 func (m *powerCommands) planStop(r request) (*plan, error) {
-	p, err := m.planForVM(model.OrderStop, "stop", r.GetStop().GetVm())
+	p, err := m.planForVM(model.CommandStop, "stop", r.GetStop().GetVm())
 	if err != nil {
 		return nil, err
 	}
 	p.action, p.result = "switch "+p.vm+" off", p.vm+" is shutting down, and stays off until it is started again."
-	n, c, key := m.node, m.node.Pool().VM(p.order.VM), guest.ShutdownTimeKey(p.order.VM)
+	n, c, key := m.node, m.node.Pool().VM(p.engineCommand.VM), guest.ShutdownTimeKey(p.engineCommand.VM)
 	if !r.UntilBoot {
 		p.followUp = func(ctx context.Context) error { return m.cfg.Power.KeepOff(ctx, c.VM) }
 	}
@@ -34,21 +34,21 @@ func (m *powerCommands) planStop(r request) (*plan, error) {
 		case stored.Seconds == nil:
 			return p, nil
 		case c.Off: // the stored time belongs to the present stop, and must not apply to a guest that was started meanwhile
-			p.order.Expect = c.Gen
+			p.engineCommand.Expect = c.Gen
 			return p, nil
 		}
 	}
-	writeTime := func() model.Order {
+	writeTime := func() model.Command {
 		return n.Write(key, guest.ShutdownTime{Seconds: r.ShutdownSeconds, Gen: n.Pool().VM(c.VM).Gen})
 	}
 	if r.ShutdownSeconds != nil && m.cfg.Inventory.Unsettled(&c).Has(c.Primary) && !r.UntilBoot {
-		p.order = writeTime()
+		p.engineCommand = writeTime()
 		return p, nil
 	}
 	p.prepare = func(ctx context.Context) error {
-		return n.Rewrite(ctx, func() (model.Order, error) { return writeTime(), nil })
+		return n.Rewrite(ctx, func() (model.Command, error) { return writeTime(), nil })
 	}
-	if c.Off && n.Moot(&p.order) && mayRestart {
+	if c.Off && n.Moot(&p.engineCommand) && mayRestart {
 		return p, nil // it is off only for the moment
 	}
 	return p, m.precheck(p)
@@ -85,5 +85,5 @@ func describeLimit(limit time.Duration) string {
 }
 
 func (m *powerCommands) stopImpact(r request, p *plan) string {
-	return describeShutdown(p.vm, m.shutdownTime(r, p.order.VM)) + " Its clients lose it until it is started again."
+	return describeShutdown(p.vm, m.shutdownTime(r, p.engineCommand.VM)) + " Its clients lose it until it is started again."
 }

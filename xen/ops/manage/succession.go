@@ -107,7 +107,7 @@ func (m *moveCommands) planHandOver(r request, c *pool.Config, host model.NodeID
 			step, err = m.recovery.planAddRecovery(request{&v1.DoRequest{Order: &v1.DoRequest_AddRecovery{AddRecovery: add}}, r.principal}, hosts)
 		}
 		if err == nil && m.precheck(step) == nil {
-			step.order.Within = r.patience()
+			step.engineCommand.Within = r.patience()
 			return step
 		}
 	}
@@ -118,13 +118,13 @@ func (m *moveCommands) planHandOver(r request, c *pool.Config, host model.NodeID
 func (m *moveCommands) handOverFirst(r request, p *plan, steps []*plan) {
 	var notes string
 	for _, step := range steps {
-		successor := step.order.Node
-		if !step.order.Homes.Empty() {
-			successor = step.order.Homes.Other(successor)
+		successor := step.engineCommand.Node
+		if !step.engineCommand.Homes.Empty() {
+			successor = step.engineCommand.Homes.Other(successor)
 		}
 		notes += fmt.Sprintf(" %s takes its place for %s.%s", m.node.MemberName(successor), step.vm, step.warning)
 	}
-	hasRecoveryCopy := slices.ContainsFunc(m.node.VMs(), func(c pool.Config) bool { return c.Recovery == p.order.Node })
+	hasRecoveryCopy := slices.ContainsFunc(m.node.VMs(), func(c pool.Config) bool { return c.Recovery == p.engineCommand.Node })
 	p.local, p.warning = true, notes+p.warning
 	p.run = func(ctx context.Context) error {
 		if err := p.record.Commit(); err != nil {
@@ -142,8 +142,8 @@ func (m *moveCommands) handOverFirst(r request, p *plan, steps []*plan) {
 		if err != nil {
 			return nil, answerError{incomplete(p, err.Error())}
 		}
-		next.warning, next.order.Within = p.warning, r.patience()
-		next.order.Retain = next.order.Retain || hasRecoveryCopy // even an unreachable host may only be rebooting
+		next.warning, next.engineCommand.Within = p.warning, r.patience()
+		next.engineCommand.Retain = next.engineCommand.Retain || hasRecoveryCopy // even an unreachable host may only be rebooting
 		next.explain = func(_ model.Code, why string) error { return answerError{incomplete(p, events.Sentence(m.node, why))} }
 		return next, nil
 	}
@@ -156,7 +156,7 @@ func (m *moveCommands) handOver(ctx context.Context, step *plan) error {
 			return err
 		}
 	}
-	return m.node.Commit(ctx, step.order)
+	return m.node.Commit(ctx, step.engineCommand)
 }
 
 // refuseRoles says how to free a host of the roles that keep it from leaving, or returns nil if it has none.

@@ -56,17 +56,17 @@ func (m *reverter) expectShutdown(r request) {
 
 // revertAfterBoot has a plan's order be reverted when this machine has booted.
 func (m *reverter) revertAfterBoot(p *plan) error {
-	order := p.order
-	maintain := order.Kind == model.OrderMaintain && order.Node == m.node.Self()
-	if !maintain && order.Kind != model.OrderStop {
+	command := p.engineCommand
+	maintain := command.Kind == model.CommandMaintain && command.Node == m.node.Self()
+	if !maintain && command.Kind != model.CommandStop {
 		return refuse(model.CodeInvalid, "Only maintenance of this host and stopping a VM can be limited to the next boot.", "")
 	}
 	p.alsoPrepare(func(ctx context.Context) error {
 		return m.changeUntilBoot(ctx, func(u *untilBoot) {
 			u.Boot, m.untilBootAt = m.cfg.Boot, time.Now()
 			u.Resume = u.Resume || maintain
-			if !maintain && !slices.Contains(u.Start, order.VM) {
-				u.Start = append(u.Start, order.VM)
+			if !maintain && !slices.Contains(u.Start, command.VM) {
+				u.Start = append(u.Start, command.VM)
 			}
 		})
 	})
@@ -75,7 +75,7 @@ func (m *reverter) revertAfterBoot(p *plan) error {
 
 // changeUntilBoot rewrites the document. It must not be called in the loop, and calls change there.
 func (m *reverter) changeUntilBoot(ctx context.Context, change func(*untilBoot)) error {
-	err := m.node.Rewrite(ctx, func() (model.Order, error) {
+	err := m.node.Rewrite(ctx, func() (model.Command, error) {
 		u := m.untilBoot()
 		change(&u)
 		return m.node.Write(m.untilBootKey(), u), nil
@@ -91,10 +91,10 @@ const decidedWithin = time.Minute
 
 // afterBoot returns the next order that reverts something because the machine has booted, or a zero one. Before the boot, its
 // orders drop from the document what an operator has reverted already.
-func (m *reverter) afterBoot() model.Order {
+func (m *reverter) afterBoot() model.Command {
 	u, self, state := m.untilBoot(), m.node.Self(), m.node.Pool()
 	if u.Boot == "" {
-		return model.Order{}
+		return model.Command{}
 	}
 	left := untilBoot{
 		Boot: u.Boot, Resume: u.Resume && state.Members().Maintenance.Has(self),
@@ -102,11 +102,11 @@ func (m *reverter) afterBoot() model.Order {
 	}
 	switch booted := u.Boot != m.cfg.Boot; {
 	case booted && left.Resume:
-		return model.Order{Kind: model.OrderResume, Node: self}
+		return model.Command{Kind: model.CommandResume, Node: self}
 	case booted && len(left.Start) > 0:
-		return model.Order{Kind: model.OrderStart, VM: left.Start[0]}
+		return model.Command{Kind: model.CommandStart, VM: left.Start[0]}
 	case !booted && (time.Since(m.untilBootAt) < decidedWithin || left.Resume == u.Resume && len(left.Start) == len(u.Start)):
-		return model.Order{}
+		return model.Command{}
 	case !left.Resume && len(left.Start) == 0:
 		left.Boot = ""
 	}

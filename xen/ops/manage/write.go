@@ -9,13 +9,13 @@ import (
 
 // write returns the order that changes one document, as the pool has it now. It runs in the loop, and again whenever another command
 // has changed the document first.
-type write func() (model.Order, error)
+type write func() (model.Command, error)
 
 // replace returns the write of a whole document of the pool or of a plan's VM. Of two commands at the same time, the later one wins.
 func (m *core) replace(p *plan, key model.DocumentKey, document any) write {
-	return func() (model.Order, error) {
+	return func() (model.Command, error) {
 		if key.VM != 0 && m.node.FindVM(p.vm) != key.VM {
-			return model.Order{}, errors.New("the pool no longer has the VM " + p.vm)
+			return model.Command{}, errors.New("the pool no longer has the VM " + p.vm)
 		}
 		return m.node.Write(key, document), nil
 	}
@@ -31,32 +31,32 @@ func (m *core) rewrite(r request, p *plan, writes ...write) (err error) {
 	if r.UntilBoot {
 		return refuse(model.CodeInvalid, "A setting cannot be limited to the next boot.", "")
 	}
-	if p.order, err = together(writes); err != nil {
+	if p.engineCommand, err = together(writes); err != nil {
 		return refuse(model.CodeInvalid, capitalize(err.Error())+".", "")
 	}
 	p.unconditional = true
-	p.renew = func(order *model.Order) bool {
+	p.renew = func(command *model.Command) bool {
 		next, err := together(writes)
-		if err != nil || next.Revision == order.Revision && next.Data == order.Data {
+		if err != nil || next.Revision == command.Revision && next.Data == command.Data {
 			return false
 		}
-		order.Revision, order.Data = next.Revision, next.Data
+		command.Revision, command.Data = next.Revision, next.Data
 		return true
 	}
 	return nil
 }
 
-func together(writes []write) (model.Order, error) {
+func together(writes []write) (model.Command, error) {
 	if len(writes) == 1 {
 		return writes[0]()
 	}
-	var orders []model.Order
+	var commands []model.Command
 	for _, w := range writes {
-		order, err := w()
+		command, err := w()
 		if err != nil {
-			return model.Order{}, err
+			return model.Command{}, err
 		}
-		orders = append(orders, order)
+		commands = append(commands, command)
 	}
-	return pool.Together(orders...), nil
+	return pool.Together(commands...), nil
 }

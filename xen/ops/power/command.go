@@ -147,7 +147,7 @@ func (c *Controller) Begin(ctx context.Context, p *Plan) error {
 	var joined bool
 	n, next := c.node, p.next
 	next.Time = time.Now().UTC()
-	err := n.Rewrite(ctx, func() (model.Order, error) {
+	err := n.Rewrite(ctx, func() (model.Command, error) {
 		stored := c.record()
 		joined = stored.Phase == down && !stored.Time.Equal(p.replaces)
 		if joined { // also if another member was only just faster

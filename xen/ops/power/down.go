@@ -30,8 +30,8 @@ const (
 	leaveTime = 2 * time.Second
 	// stayAfter is how long after its attempt to power off a host that still runs concludes that the power has not failed.
 	stayAfter = 10 * time.Minute
-	// maxOrders is how many VMs a host has the log switch off at once.
-	maxOrders = 16
+	// maxCommands is how many VMs a host has the log switch off at once.
+	maxCommands = 16
 )
 
 // due is what a host has to do about the VMs now.
@@ -190,7 +190,7 @@ func (c *Controller) stop(ctx context.Context, r *record, vms []model.VMID) erro
 		}
 	}
 	group, groupCtx := errgroup.WithContext(ctx) // after a failure, such as the loss of quorum, the others must not wait in turn
-	group.SetLimit(maxOrders)
+	group.SetLimit(maxCommands)
 	for _, vm := range vms {
 		group.Go(func() error {
 			if groupCtx.Err() != nil {
@@ -204,18 +204,18 @@ func (c *Controller) stop(ctx context.Context, r *record, vms []model.VMID) erro
 
 func (c *Controller) stopOne(ctx context.Context, r *record, vm model.VMID) error {
 	n := c.node
-	var orders []model.Order
+	var commands []model.Command
 	if err := n.Do(func() {
 		if now := c.record(); now.Phase != down || n.Pool().VM(vm).Off {
 			return
 		}
 		allowed := guest.ShutdownTime{Seconds: new(uint32(c.shutdownTime(r, vm) / time.Second)), Gen: n.Pool().VM(vm).Gen}
-		orders = []model.Order{n.Write(guest.ShutdownTimeKey(vm), allowed), {Kind: model.OrderStop, VM: vm}}
-	}); err != nil || orders == nil {
+		commands = []model.Command{n.Write(guest.ShutdownTimeKey(vm), allowed), {Kind: model.CommandStop, VM: vm}}
+	}); err != nil || commands == nil {
 		return err
 	}
-	for _, order := range orders {
-		if err := n.Commit(ctx, order); err != nil {
+	for _, command := range commands {
+		if err := n.Commit(ctx, command); err != nil {
 			return err
 		}
 	}
@@ -227,7 +227,7 @@ func (c *Controller) stopOne(ctx context.Context, r *record, vm model.VMID) erro
 	if err := c.cfg.Inventory.AwaitSettled(ctx, vm); err != nil { // a start would power the guest off
 		return err
 	}
-	return n.Commit(ctx, model.Order{Kind: model.OrderStart, VM: vm})
+	return n.Commit(ctx, model.Command{Kind: model.CommandStart, VM: vm})
 }
 
 // powerOff powers this host off, unless the power-down is cancelled at the last moment.

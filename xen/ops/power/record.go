@@ -72,10 +72,10 @@ var errSuperseded = errors.New("the power-down has gone on to another phase")
 
 // update changes the record, unless it has left the phase of seen. change runs in the loop.
 func (c *Controller) update(ctx context.Context, seen *record, change func(*record)) error {
-	return c.node.Rewrite(ctx, func() (model.Order, error) {
+	return c.node.Rewrite(ctx, func() (model.Command, error) {
 		r := c.record()
 		if !r.is(seen) {
-			return model.Order{}, errSuperseded
+			return model.Command{}, errSuperseded
 		}
 		change(&r)
 		return c.node.Write(recordKey, r), nil
@@ -99,8 +99,8 @@ func (c *Controller) KeepOff(ctx context.Context, vm model.VMID) error {
 // rank returns a VM's place in the start order. One without a place comes last, so that it shuts down first: it may depend on the
 // others, and nobody has said that they depend on it. It is for the loop.
 func (c *Controller) rank(vm model.VMID) uint32 {
-	if order := c.cfg.Placement.Policies().VM(c.node.VMName(vm)).StartOrder; order != 0 {
-		return uint32(order)
+	if command := c.cfg.Placement.Policies().VM(c.node.VMName(vm)).StartOrder; command != 0 {
+		return uint32(command)
 	}
 	return math.MaxUint32
 }

@@ -73,7 +73,7 @@ func (c *Controller) start(ctx context.Context, r *record, vm model.VMID) error 
 	if shuttingDown { // a start would power it off
 		return errShuttingDown
 	}
-	answer, err := n.Ask(ctx, model.Order{Kind: model.OrderStart, VM: vm})
+	answer, err := n.Ask(ctx, model.Command{Kind: model.CommandStart, VM: vm})
 	if err != nil || answer.Kind == model.NoticeDone {
 		return err
 	}

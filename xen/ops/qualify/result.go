@@ -55,10 +55,10 @@ func (s *Service) record(ctx context.Context, o *outcome) (*none, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &none{}, s.node.Rewrite(ctx, func() (model.Order, error) {
+	return &none{}, s.node.Rewrite(ctx, func() (model.Command, error) {
 		r := results{Format: format}
 		if s.node.Read(s.resultsKey(), &r); r.Format > format {
-			return model.Order{}, errors.New("a later release has recorded its last qualification")
+			return model.Command{}, errors.New("a later release has recorded its last qualification")
 		}
 		r.add(o, p, time.Now().UTC())
 		return s.node.Write(s.resultsKey(), r), nil

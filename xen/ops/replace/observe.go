@@ -18,9 +18,9 @@ import (
 type moment struct {
 	step
 	name string // of the VM
-	// order is that of the step, if it has one. It is refused if the document or generation that the step rests on has changed.
-	order          model.Order
-	restartRemoval model.Order
+	// command is that of the step, if it has one. It is refused if the document or generation that the step rests on has changed.
+	command        model.Command
+	restartRemoval model.Command
 }
 
 func (r *run) observe() moment {
@@ -34,7 +34,7 @@ func (r *run) observe() moment {
 	if now.action == decide {
 		r.chosen = volume.KeptCopy{Host: r.node.Self(), Gen: s.vm.Gen, Restore: r.stage.ID, Snapshot: r.job.Source.Snapshot}
 	}
-	now.order = r.orderFor(&now, s)
+	now.command = r.commandFor(&now, s)
 	return now
 }
 
@@ -85,8 +85,8 @@ func (r *Runner) volume(id model.VMID) *volume.Volume {
 	return nil
 }
 
-// orderFor returns the order of a step, or a zero one.
-func (r *run) orderFor(now *moment, s *state) model.Order {
+// commandFor returns the order of a step, or a zero one.
+func (r *run) commandFor(now *moment, s *state) model.Command {
 	id, gen := r.job.VM, s.vm.Gen
 	switch now.action {
 	case requestRestart:
@@ -97,9 +97,9 @@ func (r *run) orderFor(now *moment, s *state) model.Order {
 		}
 		return r.node.Write(guest.ShutdownTimeKey(id), restart)
 	case stopInAnyGeneration:
-		return model.Order{Kind: model.OrderStop, VM: id}
+		return model.Command{Kind: model.CommandStop, VM: id}
 	case stop:
-		return model.Order{Kind: model.OrderStop, VM: id, Expect: gen}
+		return model.Command{Kind: model.CommandStop, VM: id, Expect: gen}
 	case endRestart:
 		return now.restartRemoval
 	case decide:
@@ -109,11 +109,11 @@ func (r *run) orderFor(now *moment, s *state) model.Order {
 		renewed.Gen = gen
 		return r.node.Write(volume.KeptCopyKey(id), renewed)
 	case returnToService:
-		return model.Order{Kind: model.OrderClear, Component: model.ComponentVM, VM: id}
+		return model.Command{Kind: model.CommandClear, Component: model.ComponentVM, VM: id}
 	case switchOn:
-		return model.Order{Kind: model.OrderStart, VM: id, Expect: gen}
+		return model.Command{Kind: model.CommandStart, VM: id, Expect: gen}
 	case forceStart:
-		return model.Order{Kind: model.OrderForceStart, VM: id, Node: r.chosen.Host, Expect: gen}
+		return model.Command{Kind: model.CommandForceStart, VM: id, Node: r.chosen.Host, Expect: gen}
 	}
-	return model.Order{}
+	return model.Command{}
 }

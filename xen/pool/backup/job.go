@@ -252,10 +252,10 @@ func (s *Scheduler) failed(j *job, attempt result, err error) {
 // runs in the loop; update does not.
 func (s *Scheduler) update(j *job, change func(*Record)) bool {
 	for {
-		err := s.node.Rewrite(s.node.Context(), func() (model.Order, error) {
+		err := s.node.Rewrite(s.node.Context(), func() (model.Command, error) {
 			r := Read(s.node, j.number)
 			if r.ID != j.id {
-				return model.Order{}, errGone
+				return model.Command{}, errGone
 			}
 			change(&r)
 			return s.node.Write(recordKey(j.number), r), nil

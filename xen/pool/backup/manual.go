@@ -53,11 +53,11 @@ func (s *Scheduler) StoreNow(ctx context.Context, vm, to string, progress func(p
 
 // recordMount tries to remember where a folder is mounted. If the pool cannot decide, the next backup does that.
 func (s *Scheduler) recordMount(j *job, m Mount) {
-	ctx, cancel := context.WithTimeout(j.ctx, model.OrderPatience)
+	ctx, cancel := context.WithTimeout(j.ctx, model.CommandPatience)
 	defer cancel()
-	_ = s.node.Rewrite(ctx, func() (model.Order, error) {
+	_ = s.node.Rewrite(ctx, func() (model.Command, error) {
 		if s.node.FindVM(j.vm) != j.number {
-			return model.Order{}, errGone
+			return model.Command{}, errGone
 		}
 		r := Read(s.node, j.number)
 		r.rememberMount(m)

@@ -100,10 +100,10 @@ func (s *Scheduler) Percent(r Record) *uint32 {
 // Run makes backups until the node ends. It is not for the loop.
 func (s *Scheduler) Run() {
 	for s.node.Tick(checkInterval) {
-		var orders []model.Order
-		_ = s.node.Do(func() { orders = s.check() }) // or the daemon ends
-		for _, order := range orders {
-			if err := s.node.Commit(s.node.Context(), order); err != nil { // another member may have been faster
+		var commands []model.Command
+		_ = s.node.Do(func() { commands = s.check() }) // or the daemon ends
+		for _, command := range commands {
+			if err := s.node.Commit(s.node.Context(), command); err != nil { // another member may have been faster
 				break
 			}
 		}
@@ -112,7 +112,7 @@ func (s *Scheduler) Run() {
 
 // check begins the backups that are due, and returns the orders that record which schedules are on. Every member writes those, so
 // that a backup becomes overdue also on a host that is down.
-func (s *Scheduler) check() (orders []model.Order) {
+func (s *Scheduler) check() (commands []model.Command) {
 	n := s.node
 	if !n.Decides() { // the VMs may have moved, and no backup could be recorded
 		return nil
@@ -124,7 +124,7 @@ func (s *Scheduler) check() (orders []model.Order) {
 		name, r := n.VMName(c.VM), Read(n, c.VM)
 		schedule := policies.Schedule(n.DefinedName(c.VM))
 		if on := schedule.To != ""; on == r.Since.IsZero() {
-			orders = append(orders, n.Write(recordKey(c.VM), r.switched(on, now)))
+			commands = append(commands, n.Write(recordKey(c.VM), r.switched(on, now)))
 			continue
 		} else if !on {
 			continue
@@ -162,7 +162,7 @@ func (s *Scheduler) check() (orders []model.Order) {
 			go s.attempt(j)
 		}
 	}
-	return orders
+	return commands
 }
 
 // switched returns the record of a schedule that is turned on or off.

@@ -85,13 +85,13 @@ func Read(n *node.Node, vm model.VMID) (c Catalogue) {
 }
 
 // Write returns the order that replaces a VM's catalogue.
-func Write(n *node.Node, vm model.VMID, c Catalogue) (model.Order, error) {
-	order := n.Write(Key(vm), c)
-	growth := len(order.Data) - len(n.Document(Key(vm)).Data)
-	if len(order.Data) > model.MaxDocument || growth > 0 && totalBytes(n)+growth > maxBytes {
-		return model.Order{}, ErrFull
+func Write(n *node.Node, vm model.VMID, c Catalogue) (model.Command, error) {
+	command := n.Write(Key(vm), c)
+	growth := len(command.Data) - len(n.Document(Key(vm)).Data)
+	if len(command.Data) > model.MaxDocument || growth > 0 && totalBytes(n)+growth > maxBytes {
+		return model.Command{}, ErrFull
 	}
-	return order, nil
+	return command, nil
 }
 
 // HasRoom reports whether the log can take another snapshot of a VM. A quarter of each limit is left for what hosts add later.

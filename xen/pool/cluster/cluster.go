@@ -69,9 +69,9 @@ type Cluster struct {
 	links    *link.Net
 	handlers []func(context.Context, *Request, *Reply)
 	streams  map[string]streamHandler
-	pending  []func() model.Order // see OnRegister
-	outdated chan struct{}        // wakes register
-	disk     *worker.Queue        // writes the clone mark
+	pending  []func() model.Command // see OnRegister
+	outdated chan struct{}          // wakes register
+	disk     *worker.Queue          // writes the clone mark
 
 	conns   connPool // for Call
 	windows windows

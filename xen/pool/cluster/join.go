@@ -37,16 +37,16 @@ func (c *Cluster) Invite(ctx context.Context, role member.Role, name string) (st
 	}
 	n := c.node
 	token := &member.Token{Pool: c.cfg.Pool, Role: role, Name: name}
-	err := n.Rewrite(ctx, func() (model.Order, error) {
+	err := n.Rewrite(ctx, func() (model.Command, error) {
 		if role == member.Host && name != "" && n.Pool().Members().Hosts.Has(n.FindMember(name)) { // one of two hosts cannot leave first
-			return model.Order{}, RefusedError(fmt.Sprintf("the pool already has a host named %s. To replace it, invite the new machine "+
+			return model.Command{}, RefusedError(fmt.Sprintf("the pool already has a host named %s. To replace it, invite the new machine "+
 				"under another name, let it join, and then run: holdfast leave %[1]s", name))
 		}
 		self, now := n.Member(n.Self()), c.cfg.Clock()
 		token.Address, token.Key = self.Addresses[model.LinkManagement], self.Key
 		invitation, err := token.Invite(now)
 		if err != nil {
-			return model.Order{}, err
+			return model.Command{}, err
 		}
 		valid := slices.DeleteFunc(c.invitations(), func(i member.Invitation) bool { return now.After(i.Expires) })
 		return n.Write(invitationsKey, append(valid, invitation)), c.checkVacancy(name, role)
@@ -107,14 +107,14 @@ func (c *Cluster) join(key link.Fingerprint, conn net.Conn) {
 // redeem removes the invitation with a secret from the pool's log, so that it counts only once. The machine gets the invitation's name and
 // role. If there is no vacancy for it, its token stays valid.
 func (c *Cluster) redeem(m *link.Member, secret []byte) (role member.Role, err error) {
-	err = c.node.Rewrite(c.node.Context(), func() (model.Order, error) {
+	err = c.node.Rewrite(c.node.Context(), func() (model.Command, error) {
 		all := c.invitations()
 		i := slices.IndexFunc(all, func(i member.Invitation) bool { return i.Is(secret) })
 		switch {
 		case i < 0:
-			return model.Order{}, errors.New("the token was already used, or belongs to another pool. Create a new one with holdfast invite")
+			return model.Command{}, errors.New("the token was already used, or belongs to another pool. Create a new one with holdfast invite")
 		case time.Now().After(all[i].Expires):
-			return model.Order{}, errors.New("the token is more than an hour old. Create a new one with holdfast invite")
+			return model.Command{}, errors.New("the token is more than an hour old. Create a new one with holdfast invite")
 		case all[i].Name != "":
 			m.Name = all[i].Name
 		}
@@ -137,14 +137,14 @@ func (c *Cluster) RepeatRedemptions(ctx context.Context, void *pool.State, fork 
 		return nil
 	}
 	errNone := errors.New("no invitation was opened again")
-	err := c.node.Rewrite(ctx, func() (model.Order, error) {
+	err := c.node.Rewrite(ctx, func() (model.Command, error) {
 		all := c.invitations()
 		kept := slices.DeleteFunc(slices.Clone(all), func(i member.Invitation) bool {
 			isUnused := slices.ContainsFunc(unused, func(other member.Invitation) bool { return bytes.Equal(other.Digest, i.Digest) })
 			return !isUnused && c.cfg.Clock().Before(i.Expires)
 		})
 		if len(kept) == len(all) {
-			return model.Order{}, errNone
+			return model.Command{}, errNone
 		}
 		return c.node.Write(invitationsKey, kept), nil
 	})
@@ -163,7 +163,7 @@ func (c *Cluster) Admit(m node.MemberDocument, role member.Role) (member.Welcome
 		if err != nil {
 			return w, err
 		}
-		err = n.Commit(n.Context(), model.Order{Kind: model.OrderJoin, Node: w.ID, Witness: role == member.Witness})
+		err = n.Commit(n.Context(), model.Command{Kind: model.CommandJoin, Node: w.ID, Witness: role == member.Witness})
 		if err == nil {
 			err = n.Commit(n.Context(), node.Create(model.DocumentKey{Node: w.ID, Number: node.DocumentMember}, m))
 		} else if now, _ := c.welcome(m.Name); now.ID != w.ID {

@@ -15,7 +15,7 @@ const CheckInterval = 5 * time.Second
 
 // OnRegister adds a source of orders that this member submits on its own, once the pool's log describes it correctly. next is called in the
 // loop, until it returns a zero order, and again every CheckInterval.
-func (c *Cluster) OnRegister(next func() model.Order) { c.pending = append(c.pending, next) }
+func (c *Cluster) OnRegister(next func() model.Command) { c.pending = append(c.pending, next) }
 
 // SetRelease sets the software and processor that this host publishes in the pool's log.
 func (c *Cluster) SetRelease(r hypervisor.Release) {
@@ -33,9 +33,9 @@ func (c *Cluster) ReleasePending() bool {
 // register writes to the pool's log what perhaps only this member knows.
 func (c *Cluster) register() {
 	n := c.node
-	var order model.Order
-	for n.Do(func() { order = c.nextOrder() }) == nil {
-		if order.Kind != 0 && n.Commit(n.Context(), order) == nil {
+	var command model.Command
+	for n.Do(func() { command = c.nextCommand() }) == nil {
+		if command.Kind != 0 && n.Commit(n.Context(), command) == nil {
 			continue
 		}
 		select {
@@ -60,12 +60,12 @@ func (c *Cluster) wakeRegister() {
 	}
 }
 
-// nextOrder returns the order for the first thing that the pool's log lacks: this member's addresses and release, the founder's
+// nextCommand returns the order for the first thing that the pool's log lacks: this member's addresses and release, the founder's
 // invitations, the members that have left and still vote. It returns a zero order if nothing is missing.
-func (c *Cluster) nextOrder() model.Order {
+func (c *Cluster) nextCommand() model.Command {
 	n := c.node
 	if !n.Pool().Members().All().Has(n.Self()) {
-		return model.Order{}
+		return model.Command{}
 	}
 	key := model.DocumentKey{Node: n.Self(), Number: node.DocumentMember}
 	var stored node.MemberDocument
@@ -85,11 +85,11 @@ func (c *Cluster) nextOrder() model.Order {
 		return n.Write(node.LeaversKey, now)
 	}
 	for _, next := range c.pending {
-		if order := next(); order.Kind != 0 {
-			return order
+		if command := next(); command.Kind != 0 {
+			return command
 		}
 	}
-	return model.Order{}
+	return model.Command{}
 }
 
 // leavers returns what their document should hold. A key stays there only while its member votes.

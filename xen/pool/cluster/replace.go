@@ -24,15 +24,15 @@ func IsReplacedName(other, name string) bool {
 // It is not for the loop.
 func (c *Cluster) FreeName(ctx context.Context, name string) (renamed string, err error) {
 	n := c.node
-	err = n.Rewrite(ctx, func() (model.Order, error) {
+	err = n.Rewrite(ctx, func() (model.Command, error) {
 		id := n.FindMember(name)
 		key := model.DocumentKey{Node: id, Number: node.DocumentMember}
 		var stored node.MemberDocument
 		if !n.Pool().Members().Hosts.Has(id) || !n.Read(key, &stored) {
-			return model.Order{}, RefusedError(fmt.Sprintf("the pool has no host named %q to replace", name))
+			return model.Command{}, RefusedError(fmt.Sprintf("the pool has no host named %q to replace", name))
 		}
 		if _, reached := n.Reach(); reached.Has(id) {
-			return model.Order{}, RefusedError(fmt.Sprintf("the host %s is running, so no other machine can take its name", name))
+			return model.Command{}, RefusedError(fmt.Sprintf("the host %s is running, so no other machine can take its name", name))
 		}
 		renamed = node.ReplacedName(name, id)
 		stored.Name = renamed

@@ -90,7 +90,7 @@ func (k *Keeper) Run() {
 			k.node.Log().Debug("the claims on devices are not stored yet", "reason", err)
 		}
 		var tasks []task
-		var unused, held model.Order
+		var unused, held model.Command
 		var departures []departure
 		var formerHomes []formerHome
 		if k.node.Do(func() {
@@ -172,13 +172,13 @@ var errChanged = errors.New("the VM has changed")
 
 // changeDisks rewrites the disks in a VM's definition. change runs in the loop.
 func (k *Keeper) changeDisks(ctx context.Context, t *task, change func(*hypervisor.Disks) error) error {
-	return k.node.Rewrite(ctx, func() (model.Order, error) {
+	return k.node.Rewrite(ctx, func() (model.Command, error) {
 		definition, known := k.node.Definition(t.vm.VM)
 		if !known || definition.Disks == nil || k.node.Pool().Past(t.vm.VM) >= t.vm.Gen {
-			return model.Order{}, errChanged
+			return model.Command{}, errChanged
 		}
 		if err := change(definition.Disks); err != nil {
-			return model.Order{}, err
+			return model.Command{}, err
 		}
 		return k.node.Write(model.DocumentKey{VM: t.vm.VM, Number: node.DocumentDefinition}, definition), nil
 	})

@@ -68,9 +68,9 @@ func find(list []Held, vm model.VMID) (Held, bool) {
 }
 
 // heldPublication returns the order that brings this host's list up to date, or the zero order.
-func (k *Keeper) heldPublication() model.Order {
+func (k *Keeper) heldPublication() model.Command {
 	if !k.node.Decides() { // without quorum the log may be behind
-		return model.Order{}
+		return model.Command{}
 	}
 	var found []Held
 	stored := published(k.node, k.node.Self())
@@ -80,7 +80,7 @@ func (k *Keeper) heldPublication() model.Order {
 		}
 	}
 	if slices.Equal(found, stored) {
-		return model.Order{}
+		return model.Command{}
 	}
 	return k.node.Write(heldKey(k.node.Self()), found)
 }

@@ -141,7 +141,7 @@ func (k *Keeper) dismiss(d departure) {
 			return
 		}
 	}
-	if err := k.node.Commit(ctx, model.Order{Kind: model.OrderLeave, Node: d.host, Dismiss: true}); err != nil {
+	if err := k.node.Commit(ctx, model.Command{Kind: model.CommandLeave, Node: d.host, Dismiss: true}); err != nil {
 		k.node.Log().Debug("a leaving host is not dismissed yet", "host", d.host, "reason", err)
 	}
 }

@@ -81,7 +81,7 @@ func (k *Keeper) answerRegrow(ctx context.Context, _ model.NodeID, q *regrowth) 
 	if err != nil {
 		return nil, err
 	}
-	return &struct{}{}, k.node.Commit(ctx, model.Order{
-		Kind: model.OrderGrow, Regrow: true, VM: q.VM, Expect: q.Gen, Disk: space, Number: node.DocumentDefinition, Data: string(text),
+	return &struct{}{}, k.node.Commit(ctx, model.Command{
+		Kind: model.CommandGrow, Regrow: true, VM: q.VM, Expect: q.Gen, Disk: space, Number: node.DocumentDefinition, Data: string(text),
 	})
 }

@@ -101,9 +101,9 @@ func (k *Keeper) forgetDeleted() {
 }
 
 // publication returns the order that brings this host's list in the log up to date, or the zero order. It is for the loop.
-func (k *Keeper) publication() model.Order {
+func (k *Keeper) publication() model.Command {
 	if !k.node.Decides() { // without quorum the log may be behind
-		return model.Order{}
+		return model.Command{}
 	}
 	var found, stored []unusedDisks
 	for _, c := range k.Orphans() {
@@ -116,19 +116,19 @@ func (k *Keeper) publication() model.Order {
 	key := unusedKey(k.node.Self())
 	k.node.Read(key, &stored)
 	if slices.Equal(found, stored) {
-		return model.Order{}
+		return model.Command{}
 	}
 	return k.node.Write(key, found)
 }
 
 // publish reports whether the log has the list.
-func (k *Keeper) publish(order model.Order) bool {
-	if order.Kind == 0 {
+func (k *Keeper) publish(command model.Command) bool {
+	if command.Kind == 0 {
 		return true
 	}
 	ctx, cancel := context.WithTimeout(k.node.Context(), cluster.CallTimeout)
 	defer cancel()
-	err := k.node.Commit(ctx, order)
+	err := k.node.Commit(ctx, command)
 	if err != nil {
 		k.node.Log().Debug("a list of this host's disks is not in the control log yet", "reason", err)
 	}

@@ -164,7 +164,7 @@ func (t *Tracker) HasDropped(vm model.VMID, name string) bool {
 
 // Close closes some changes, because an operator has accepted them. It is not for the loop.
 func (t *Tracker) Close(ctx context.Context, accepted []Change) error {
-	return t.node.Rewrite(ctx, func() (model.Order, error) {
+	return t.node.Rewrite(ctx, func() (model.Command, error) {
 		list, _ := addReports(published(t.node.Pool()), accepted)
 		for i := range list {
 			if slices.ContainsFunc(accepted, func(c Change) bool { return c.Key == list[i].Key }) {
@@ -184,7 +184,7 @@ func (t *Tracker) Run() {
 		if err := t.reportRestore(); err != nil {
 			t.node.Log().Debug("the changes of an undetected restore are not known yet", "reason", err)
 		}
-		var write model.Order
+		var write model.Command
 		err := t.node.Do(func() {
 			t.announce()
 			write = t.nextWrite()
@@ -212,13 +212,13 @@ func (t *Tracker) announce() {
 
 // nextWrite returns the order that brings the pool's document up to date. If it is up to date, nextWrite returns a zero order, and
 // removes from the file what has been published.
-func (t *Tracker) nextWrite() model.Order {
+func (t *Tracker) nextWrite() model.Command {
 	if len(t.all()) == 0 || !t.node.Decides() {
-		return model.Order{}
+		return model.Command{}
 	}
 	stored := published(t.node.Pool())
 	if len(t.own.Changes) == 0 && reflect.DeepEqual(t.all(), stored) {
-		return model.Order{}
+		return model.Command{}
 	}
 	list, left := addReports(slices.Clone(stored), t.own.Changes)
 	closeResolved(list, t.node.Pool())
@@ -229,5 +229,5 @@ func (t *Tracker) nextWrite() model.Order {
 		t.own.Changes, t.stale = left, true
 		t.save()
 	}
-	return model.Order{}
+	return model.Command{}
 }

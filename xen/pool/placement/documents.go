@@ -55,12 +55,12 @@ func (c *Controller) tooNew() bool {
 }
 
 // Store returns the order that replaces the policies, or why the log cannot hold them.
-func (c *Controller) Store(p *policyfile.Policies) (model.Order, error) {
-	order := c.node.Write(policiesKey, policiesDocument{format, *p})
+func (c *Controller) Store(p *policyfile.Policies) (model.Command, error) {
+	command := c.node.Write(policiesKey, policiesDocument{format, *p})
 	if c.tooNew() {
-		return order, fmt.Errorf("a later release has written the pool's policies: upgrade %s first", c.node.SelfName())
+		return command, fmt.Errorf("a later release has written the pool's policies: upgrade %s first", c.node.SelfName())
 	}
-	return order, CheckSize(p)
+	return command, CheckSize(p)
 }
 
 // CheckSize returns why the log or the engine could not hold some policies, or nil. It may be called from any goroutine.
@@ -79,7 +79,7 @@ func (c *Controller) published(id model.NodeID) (d hostDocument) {
 }
 
 // publish returns the order that updates this host's document, or a zero order.
-func (c *Controller) publish() model.Order {
+func (c *Controller) publish() model.Command {
 	self, inv := c.node.Self(), c.cfg.Inventory
 	stored := c.published(self)
 	now := hostDocument{format, stored.CapacityMiB, inv.Unfit()}
@@ -87,7 +87,7 @@ func (c *Controller) publish() model.Order {
 		now.CapacityMiB = mib
 	}
 	if now.CapacityMiB == stored.CapacityMiB && slices.Equal(now.Unfit, stored.Unfit) {
-		return model.Order{}
+		return model.Command{}
 	}
 	return c.node.Write(hostKey(self), now)
 }

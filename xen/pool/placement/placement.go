@@ -62,7 +62,7 @@ func (c *Controller) wakeUp() {
 func (c *Controller) Run() {
 	n := c.node
 	for {
-		if err := c.commitAll(n.Context(), c.nextOrder); err != nil {
+		if err := c.commitAll(n.Context(), c.nextCommand); err != nil {
 			n.Log().Debug("the placement rules are not up to date yet", "reason", err)
 		}
 		select {
@@ -74,15 +74,15 @@ func (c *Controller) Run() {
 	}
 }
 
-// nextOrder returns what this member has to write on its own, or a zero order.
-func (c *Controller) nextOrder() model.Order {
+// nextCommand returns what this member has to write on its own, or a zero order.
+func (c *Controller) nextCommand() model.Command {
 	c.updateLimits()
 	c.node.SetRehomeAfter(settings.Read(c.node).MoveCopyAfter)
 	if !c.node.Decides() {
-		return model.Order{}
+		return model.Command{}
 	}
-	if order := c.publish(); order.Kind != 0 || c.node.Leader() != c.node.Self() {
-		return order
+	if command := c.publish(); command.Kind != 0 || c.node.Leader() != c.node.Self() {
+		return command
 	}
 	return c.nextStatement(Proposal{})
 }

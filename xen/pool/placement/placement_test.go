@@ -71,7 +71,7 @@ func drawRules(t *rapid.T) *policy.Rules {
 func TestStatementsConverge(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		from, to := drawRules(t), drawRules(t)
-		missing := func() []model.Order { return statements(from, to, model.Nodes(1, 2, 3), []model.VMID{1, 2, 3}) }
+		missing := func() []model.Command { return statements(from, to, model.Nodes(1, 2, 3), []model.VMID{1, 2, 3}) }
 		for range len(missing()) {
 			o := missing()[0]
 			require.NoError(t, from.Check(o.Node, o.VM, o.Policy))

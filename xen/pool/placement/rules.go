@@ -91,10 +91,10 @@ func (n *numbers) of(name string) uint32 {
 
 // statements returns those that make one set of rules equal to another, as far as they are about some hosts and VMs. The rules of other
 // VMs stay, because a command states them just before it creates the VM.
-func statements(from, to *policy.Rules, hosts model.NodeSet, vms []model.VMID) (list []model.Order) {
+func statements(from, to *policy.Rules, hosts model.NodeSet, vms []model.VMID) (list []model.Command) {
 	state := func(host model.NodeID, vm model.VMID, p model.Policy) {
 		if !from.Stated(host, vm, p) {
-			list = append(list, model.Order{Kind: model.OrderPolicy, Node: host, VM: vm, Policy: p})
+			list = append(list, model.Command{Kind: model.CommandPolicy, Node: host, VM: vm, Policy: p})
 		}
 	}
 	for id := range hosts.All() {

@@ -54,13 +54,13 @@ func (p *predecessor) observe(b cluster.Boot, now time.Time) {
 // Turn returns a channel that is closed when a VM may boot, or nil if it need not wait. ctx ends if the boot is given up.
 func (c *Controller) Turn(ctx context.Context, id model.VMID) <-chan struct{} {
 	policies, now := c.Policies(), time.Now()
-	order := policies.VM(c.node.DefinedName(id)).StartOrder
-	if order == 0 {
+	command := policies.VM(c.node.DefinedName(id)).StartOrder
+	if command == 0 {
 		return nil
 	}
 	w := &waiter{ctx: ctx, turn: make(chan struct{}), earlier: map[model.VMID]*predecessor{}, limit: now}
 	for _, v := range c.node.Pool().VMs() {
-		if p := policies.VM(c.node.DefinedName(v.VM)); p.StartOrder != 0 && p.StartOrder < order && c.shouldRun(v.VM) {
+		if p := policies.VM(c.node.DefinedName(v.VM)); p.StartOrder != 0 && p.StartOrder < command && c.shouldRun(v.VM) {
 			w.earlier[v.VM] = &predecessor{delay: p.StartDelay, timeout: p.StartTimeout, until: now.Add(p.StartTimeout)}
 			w.limit = w.limit.Add(p.StartDelay + p.StartTimeout + 2*(bootPoll+bootPollTimeout))
 		}
@@ -141,14 +141,14 @@ func (c *Controller) advance(boots map[model.NodeID]map[model.VMID]cluster.Boot)
 // dropPredecessors drops those for which a VM need not wait any longer.
 func (c *Controller) dropPredecessors(name string, w *waiter, boots map[model.NodeID]map[model.VMID]cluster.Boot) {
 	now, policies := time.Now(), c.Policies()
-	order := policies.VM(name).StartOrder
+	command := policies.VM(name).StartOrder
 	for _, id := range slices.Sorted(maps.Keys(w.earlier)) {
 		p, other := w.earlier[id], c.node.VMName(id)
 		if b, found := boots[c.node.Pool().VM(id).Primary][id]; found {
 			p.observe(b, now)
 		}
 		switch theirs := policies.VM(other).StartOrder; {
-		case !c.shouldRun(id) || theirs == 0 || theirs >= order: // an operator has ended the wait
+		case !c.shouldRun(id) || theirs == 0 || theirs >= command: // an operator has ended the wait
 		case now.Before(p.until) && now.Before(w.limit):
 			continue
 		case !p.booted:

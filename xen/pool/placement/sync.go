@@ -23,16 +23,16 @@ func (c *Controller) Sync(ctx context.Context, p Proposal) error {
 			return err
 		}
 	}
-	return c.commitAll(ctx, func() model.Order { return c.nextStatement(Proposal{VM: p.VM, Name: p.Name, MemoryMiB: p.MemoryMiB}) })
+	return c.commitAll(ctx, func() model.Command { return c.nextStatement(Proposal{VM: p.VM, Name: p.Name, MemoryMiB: p.MemoryMiB}) })
 }
 
 // raiseCapacity publishes a higher capacity in the name of a host, whose own update may be late or within its tolerance.
 func (c *Controller) raiseCapacity(ctx context.Context, id model.NodeID, mib uint32) error {
 	written := false
-	return c.commitAll(ctx, func() model.Order {
+	return c.commitAll(ctx, func() model.Command {
 		d := c.published(id)
 		if written || d.CapacityMiB == 0 || d.CapacityMiB >= mib {
-			return model.Order{}
+			return model.Command{}
 		}
 		if id == c.node.Self() { // it may include a guest that was just taken in
 			c.cfg.Inventory.NoteCapacity(mib)
@@ -43,13 +43,13 @@ func (c *Controller) raiseCapacity(ctx context.Context, id model.NodeID, mib uin
 }
 
 // commitAll commits the orders that next returns in the loop, until it returns a zero one. It is not for the loop.
-func (c *Controller) commitAll(ctx context.Context, next func() model.Order) error {
+func (c *Controller) commitAll(ctx context.Context, next func() model.Command) error {
 	for {
-		var order model.Order
-		if err := c.node.Do(func() { order = next() }); err != nil || order.Kind == 0 {
+		var command model.Command
+		if err := c.node.Do(func() { command = next() }); err != nil || command.Kind == 0 {
 			return err
 		}
-		answer, err := c.node.Ask(ctx, order)
+		answer, err := c.node.Ask(ctx, command)
 		if err != nil {
 			return err
 		}
@@ -61,9 +61,9 @@ func (c *Controller) commitAll(ctx context.Context, next func() model.Order) err
 
 // nextStatement returns the first statement that the log lacks, or a zero order. Each is computed from the newest state, so that two
 // members which do this at once agree.
-func (c *Controller) nextStatement(p Proposal) model.Order {
+func (c *Controller) nextStatement(p Proposal) model.Command {
 	if !c.Active() || c.tooNew() {
-		return model.Order{}
+		return model.Command{}
 	}
 	state := c.node.Pool()
 	var vms []model.VMID
@@ -80,22 +80,22 @@ func (c *Controller) nextStatement(p Proposal) model.Order {
 }
 
 // nextRepairRule is like nextStatement for the rules by which hosts and VMs are taken out of service.
-func (c *Controller) nextRepairRule() model.Order {
+func (c *Controller) nextRepairRule() model.Command {
 	state, policies := c.node.Pool(), c.Policies()
 	if state.Document(policiesKey).Revision == 0 {
-		return model.Order{}
+		return model.Command{}
 	}
 	for id := range state.Members().Hosts.All() {
 		rule := policies.Host(c.node.MemberName(id)).Repair
 		if state.Health(pool.Part{Component: model.ComponentHost, Node: id}).Rule != rule {
-			return model.Order{Kind: model.OrderRepair, Component: model.ComponentHost, Node: id, Repair: rule}
+			return model.Command{Kind: model.CommandRepair, Component: model.ComponentHost, Node: id, Repair: rule}
 		}
 	}
 	for _, v := range state.VMs() {
 		rule := policies.VM(c.node.DefinedName(v.VM)).Repair
 		if state.Health(pool.Part{Component: model.ComponentVM, VM: v.VM}).Rule != rule {
-			return model.Order{Kind: model.OrderRepair, Component: model.ComponentVM, VM: v.VM, Repair: rule}
+			return model.Command{Kind: model.CommandRepair, Component: model.ComponentVM, VM: v.VM, Repair: rule}
 		}
 	}
-	return model.Order{}
+	return model.Command{}
 }

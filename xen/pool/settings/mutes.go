@@ -59,25 +59,25 @@ func (m Mute) inEffect(now time.Time) bool {
 	return m.Until.After(now) && !m.From.After(now.Add(clockTolerance))
 }
 
-// MuteOrder returns the order that replaces the mute of the same name and kind. One whose Until is not after now only removes it.
-func MuteOrder(n *node.Node, m Mute, now time.Time) (model.Order, error) {
+// MuteCommand returns the order that replaces the mute of the same name and kind. One whose Until is not after now only removes it.
+func MuteCommand(n *node.Node, m Mute, now time.Time) (model.Command, error) {
 	var d mutesDocument
 	if n.Read(MutesKey, &d); d.Format > format {
-		return model.Order{}, fmt.Errorf("a later release has written the pool's mutes: upgrade %s first", n.SelfName())
+		return model.Command{}, fmt.Errorf("a later release has written the pool's mutes: upgrade %s first", n.SelfName())
 	}
 	mutes := slices.DeleteFunc(Mutes(n, now), func(old Mute) bool { return old.Name == m.Name && old.Kind == m.Kind })
 	if m.Until.After(now) {
 		m.From, m.Until = now.UTC(), m.Until.UTC()
 		mutes = append(mutes, m)
 	}
-	order := n.Write(MutesKey, mutesDocument{format, mutes})
-	if len(order.Data) > model.MaxDocument {
-		return model.Order{}, fmt.Errorf("the pool cannot store more than %d mutes: end some, or mute a host or the whole pool", len(mutes)-1)
+	command := n.Write(MutesKey, mutesDocument{format, mutes})
+	if len(command.Data) > model.MaxDocument {
+		return model.Command{}, fmt.Errorf("the pool cannot store more than %d mutes: end some, or mute a host or the whole pool", len(mutes)-1)
 	}
-	return order, nil
+	return command, nil
 }
 
 // SetMute commits MuteOrder. It needs quorum, and is not for the loop.
 func SetMute(ctx context.Context, n *node.Node, m Mute) error {
-	return n.Rewrite(ctx, func() (model.Order, error) { return MuteOrder(n, m, time.Now()) })
+	return n.Rewrite(ctx, func() (model.Command, error) { return MuteCommand(n, m, time.Now()) })
 }

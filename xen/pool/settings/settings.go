@@ -141,20 +141,20 @@ func show(set map[string]string) (values map[string]string, customized []string)
 }
 
 // Change returns the order that changes some keys together, and the settings that result. Its error contains no secret.
-func Change(n *node.Node, changes map[string]string) (model.Order, Values, error) {
+func Change(n *node.Node, changes map[string]string) (model.Command, Values, error) {
 	d := stored(n)
 	if d.Format > format {
-		return model.Order{}, Values{}, fmt.Errorf("a later release has written the pool's settings: upgrade %s first", n.SelfName())
+		return model.Command{}, Values{}, fmt.Errorf("a later release has written the pool's settings: upgrade %s first", n.SelfName())
 	}
 	set, err := apply(d.Values, changes)
 	if err != nil {
-		return model.Order{}, Values{}, err
+		return model.Command{}, Values{}, err
 	}
-	order := n.Write(Key, document{format, set})
-	if len(order.Data) > model.MaxDocument {
-		return model.Order{}, Values{}, fmt.Errorf("the settings take %d bytes, and the pool stores at most %d", len(order.Data), model.MaxDocument)
+	command := n.Write(Key, document{format, set})
+	if len(command.Data) > model.MaxDocument {
+		return model.Command{}, Values{}, fmt.Errorf("the settings take %d bytes, and the pool stores at most %d", len(command.Data), model.MaxDocument)
 	}
-	return order, Parse(set), nil
+	return command, Parse(set), nil
 }
 
 // apply returns the keys that are set after some changes.

@@ -244,7 +244,7 @@ func (p *pass) enterUnlisted(ctx context.Context) (failures error) {
 	if err := p.node.Do(func() { p.node.Read(key, &published) }); err != nil || slices.Equal(unused, published) {
 		return errors.Join(failures, err)
 	}
-	return errors.Join(failures, p.rewrite(ctx, func() (model.Order, error) { return p.node.Write(key, unused), nil }))
+	return errors.Join(failures, p.rewrite(ctx, func() (model.Command, error) { return p.node.Write(key, unused), nil }))
 }
 
 // isFinal reports whether Take has kept a snapshot. It may discard a pinned one, and may have done so since the files were listed.

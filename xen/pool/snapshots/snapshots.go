@@ -173,22 +173,22 @@ var (
 
 // update commits a change of a VM's catalogue. change runs in the loop, and reports whether it still applies.
 func (k *Keeper) update(ctx context.Context, vm claim.Owner, change func(*catalogue.Catalogue) bool) error {
-	return k.rewrite(ctx, func() (model.Order, error) {
+	return k.rewrite(ctx, func() (model.Command, error) {
 		c := catalogue.Read(k.node, vm.VM)
 		if !k.cfg.Volumes.InPool(vm) || !change(&c) {
-			return model.Order{}, errChanged
+			return model.Command{}, errChanged
 		}
 		return catalogue.Write(k.node, vm.VM, c)
 	})
 }
 
 // rewrite is node.Rewrite, but does not wait for quorum.
-func (k *Keeper) rewrite(ctx context.Context, change func() (model.Order, error)) error {
-	ctx, cancel := context.WithTimeout(ctx, model.OrderPatience)
+func (k *Keeper) rewrite(ctx context.Context, change func() (model.Command, error)) error {
+	ctx, cancel := context.WithTimeout(ctx, model.CommandPatience)
 	defer cancel()
-	return k.node.Rewrite(ctx, func() (model.Order, error) {
+	return k.node.Rewrite(ctx, func() (model.Command, error) {
 		if !k.node.Decides() {
-			return model.Order{}, errNoQuorum
+			return model.Command{}, errNoQuorum
 		}
 		return change()
 	})

@@ -99,8 +99,8 @@ func snapshotOnBoth(t *testing.T, level string, activeExtents int, away bool) in
 	}
 	write(50)
 	want := bytes.Clone(content)
-	order := &v1.DoRequest{NoWait: true, Order: &v1.DoRequest_TakeSnapshot{TakeSnapshot: &v1.TakeSnapshot{Vm: "db"}}}
-	_, err = daemontest.Client(p.A.Socket).Do(t.Context(), connect.NewRequest(order))
+	command := &v1.DoRequest{NoWait: true, Order: &v1.DoRequest_TakeSnapshot{TakeSnapshot: &v1.TakeSnapshot{Vm: "db"}}}
+	_, err = daemontest.Client(p.A.Socket).Do(t.Context(), connect.NewRequest(command))
 	require.NoError(t, err)
 	awaitHolders(1)
 	write(30)

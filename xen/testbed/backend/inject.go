@@ -32,7 +32,7 @@ func (p *pool) Inject(f *faults.Fault, id, peer model.NodeID) error {
 	case faults.ClassDisk:
 		return p.hitDisk(f, m)
 	case faults.ClassOperator:
-		return p.order(f, m, p.member(peer))
+		return p.submit(f, m, p.member(peer))
 	case faults.ClassNetwork:
 		m.machine.SetNIC(f.Kind == faults.NICUp)
 		undo = func() { m.machine.SetNIC(true) }

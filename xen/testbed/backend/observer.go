@@ -129,7 +129,7 @@ func (o *observer) refusedSince(by model.NodeID, since model.Time) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return slices.ContainsFunc(o.notices, func(n sim.Notice) bool {
-		return n.At >= since && n.Member == by && n.Kind == model.NoticeRefused && n.Order != 0
+		return n.At >= since && n.Member == by && n.Kind == model.NoticeRefused && n.Command != 0
 	})
 }
 

@@ -40,8 +40,8 @@ type request struct {
 	about *member // likewise
 }
 
-// order gives an order of the script in the background.
-func (p *pool) order(f *faults.Fault, m, peer *member) error {
+// submit gives an order of the script in the background.
+func (p *pool) submit(f *faults.Fault, m, peer *member) error {
 	v := p.vmNamed(f.VM)
 	r := request{DoRequest: &v1.DoRequest{}, vm: v}
 	aboutVM := &v1.AboutVM{Vm: f.VM}
@@ -71,7 +71,7 @@ func (p *pool) order(f *faults.Fault, m, peer *member) error {
 		r.Confirm, r.Order = f.VM, &v1.DoRequest_Forget{Forget: aboutVM}
 	case faults.Maintain:
 		r.about, r.Order = m, &v1.DoRequest_Maintain{Maintain: &v1.AboutMember{Member: m.name}}
-		p.ends(f, func() { _ = p.order(&faults.Fault{Kind: faults.Resume}, m, nil) }) // that kind cannot fail
+		p.ends(f, func() { _ = p.submit(&faults.Fault{Kind: faults.Resume}, m, nil) }) // that kind cannot fail
 	case faults.Resume:
 		r.about, r.WithinSeconds, r.Order = m, persistent, &v1.DoRequest_Resume{Resume: &v1.AboutMember{Member: m.name}}
 	case faults.LeaveWitness:
@@ -104,10 +104,10 @@ func (p *pool) task(f *faults.Fault, m *member, v *vm) error {
 		fallthrough
 	case faults.JoinHost:
 		return p.add(m)
-	case faults.OrderVM:
+	case faults.CommandVM:
 		p.goroutines.Go(func() { p.protect(v, false) })
 	case faults.AddRecovery, faults.RemoveRecovery, faults.TestFailOver, faults.FailOver, faults.FailBack:
-		p.orderRecovery(f, m, v)
+		p.submitRecovery(f, m, v)
 	case faults.ClearFaults:
 		p.clearFaults()
 	case faults.MTBF:
@@ -137,7 +137,7 @@ func (p *pool) setMTBF(f *faults.Fault, m *member, v *vm) {
 }
 
 // ask gives the engine an order that the operators' API does not have, in the background.
-func (p *pool) ask(o model.Order, about *member) {
+func (p *pool) ask(o model.Command, about *member) {
 	p.goroutines.Go(func() {
 		if at, err := p.connect(nil, about); err == nil {
 			_, _ = at.daemon.Ask(p.ctx, o) // the observer sees the answer
@@ -156,8 +156,8 @@ func (p *pool) clearFaults() {
 	p.watch(func() {
 		for _, m := range p.members {
 			if v, _ := m.view(); v.troubled {
-				order := &v1.DoRequest{WithinSeconds: persistent, Order: &v1.DoRequest_Clear{Clear: &v1.Clear{}}}
-				p.goroutines.Go(func() { p.give(request{DoRequest: order}) })
+				command := &v1.DoRequest{WithinSeconds: persistent, Order: &v1.DoRequest_Clear{Clear: &v1.Clear{}}}
+				p.goroutines.Go(func() { p.give(request{DoRequest: command}) })
 				return
 			}
 		}
@@ -168,7 +168,7 @@ func (p *pool) startAll() {
 	p.watch(func() {
 		for _, v := range p.vms {
 			if p.Config(v.id).Off {
-				_ = p.order(&faults.Fault{Kind: faults.StartVM, VM: v.Name}, nil, nil) // that kind cannot fail
+				_ = p.submit(&faults.Fault{Kind: faults.StartVM, VM: v.Name}, nil, nil) // that kind cannot fail
 			}
 		}
 	})

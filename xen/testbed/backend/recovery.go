@@ -11,8 +11,8 @@ import (
 // recoveryTestTime is how long the guest of a recovery test runs. It has booted and checked its disk by then.
 const recoveryTestTime = 700 * time.Millisecond
 
-// orderRecovery gives an order about a VM's recovery copy in the background.
-func (p *pool) orderRecovery(f *faults.Fault, m *member, v *vm) {
+// submitRecovery gives an order about a VM's recovery copy in the background.
+func (p *pool) submitRecovery(f *faults.Fault, m *member, v *vm) {
 	r, aboutVM := request{DoRequest: &v1.DoRequest{}, vm: v, at: m}, &v1.AboutVM{Vm: v.Name}
 	switch f.Kind {
 	case faults.AddRecovery:

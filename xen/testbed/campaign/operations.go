@@ -82,11 +82,11 @@ func withSubject(record *v1.Operation, request *v1.DoRequest) *v1.Operation {
 		return record
 	}
 	whole := request.ProtoReflect()
-	order := whole.Get(whole.WhichOneof(whole.Descriptor().Oneofs().ByName("order"))).Message().Interface()
+	command := whole.Get(whole.WhichOneof(whole.Descriptor().Oneofs().ByName("order"))).Message().Interface()
 	record = proto.CloneOf(record)
-	if about, has := order.(interface{ GetVm() string }); has {
+	if about, has := command.(interface{ GetVm() string }); has {
 		record.Vm = about.GetVm()
-	} else if about, has := order.(interface{ GetMember() string }); has {
+	} else if about, has := command.(interface{ GetMember() string }); has {
 		record.Member = about.GetMember()
 	}
 	return record

@@ -228,10 +228,10 @@ func (m *Member) protect(name, level, more string) {
 	if m.Host != nil {
 		require.NoError(m.t, m.Host.Start(name))
 	}
-	order := &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: &v1.Protect{
+	command := &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: &v1.Protect{
 		Vm: name, Level: level, Config: "name = '" + name + "'\ntype = 'pvh'\nmemory = 1\n" + more + m.Settings, Boot: m.Host == nil,
 	}}}
-	answer, err := Client(m.Socket).Do(context.Background(), connect.NewRequest(order))
+	answer, err := Client(m.Socket).Do(context.Background(), connect.NewRequest(command))
 	require.NoError(m.t, err)
 	require.Equal(m.t, v1.DoResponse_DONE, answer.Msg.State, answer.Msg.Text)
 }

@@ -120,9 +120,9 @@ func (v *VM) storeClock(next *storedClock) {
 	n := v.env.Node
 	ctx, cancel := context.WithTimeout(n.Context(), clockInterval)
 	defer cancel()
-	err := n.Rewrite(ctx, func() (model.Order, error) {
+	err := n.Rewrite(ctx, func() (model.Command, error) {
 		if v.unstoredClock != next || v.env.Config().Primary != n.Self() {
-			return model.Order{}, errClockOutdated
+			return model.Command{}, errClockOutdated
 		}
 		return n.Write(clockKey(v.ID()), next), nil
 	})

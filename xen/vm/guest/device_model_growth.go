@@ -35,7 +35,7 @@ type growth struct {
 	measuring  bool
 
 	nextAttempt time.Time
-	ordering    bool
+	submission  bool
 	refusals    int
 }
 
@@ -50,14 +50,14 @@ func (g *growth) record(excess float64) {
 func (g *growth) hasGrown() bool { return g.first != nil && g.excess-*g.first >= leastGrowth }
 
 // remedy returns the order for an attempt that is due.
-func (g *growth) remedy(now time.Time, urgent bool) model.Order {
+func (g *growth) remedy(now time.Time, urgent bool) model.Command {
 	// Attempts pause while the VM has one copy, for example. After that, the reason for the refusals may be gone.
 	refusedRecently := now.Before(g.nextAttempt.Add(retryInterval))
 	if urgent && g.refusals >= mostRefusals && refusedRecently {
-		return model.Order{Kind: model.OrderLevel, Level: model.LevelHA}
+		return model.Command{Kind: model.CommandLevel, Level: model.LevelHA}
 	}
 	// With the default method, the guest could be shut down if it left level ft while the order waits.
-	return model.Order{Kind: model.OrderMigrate, Move: model.MoveLive}
+	return model.Command{Kind: model.CommandMigrate, Move: model.MoveLive}
 }
 
 // limitDeviceModels keeps the device models from filling dom0.
@@ -111,22 +111,22 @@ func (i *instance) measureDeviceModel() {
 // stopGrowth makes the next attempt if that is due.
 func (i *instance) stopGrowth(urgent bool) {
 	g, env := &i.deviceModel.growth, i.vm.env
-	if g.ordering || time.Now().Before(g.nextAttempt) {
+	if g.submission || time.Now().Before(g.nextAttempt) {
 		return
 	}
-	order := g.remedy(time.Now(), urgent)
-	order.VM, order.Expect = env.ID, env.Config().Gen
+	command := g.remedy(time.Now(), urgent)
+	command.VM, command.Expect = env.ID, env.Config().Gen
 	if g.refusals == 0 {
 		env.Say(events.DeviceModelGrown)
 	}
-	g.ordering = true
-	env.Node.Submit(order, func(answer *model.Notice) {
-		g.ordering, g.nextAttempt = false, time.Now().Add(retryInterval)
+	g.submission = true
+	env.Node.Submit(command, func(answer *model.Notice) {
+		g.submission, g.nextAttempt = false, time.Now().Add(retryInterval)
 		switch {
 		case answer.Kind == model.NoticeRefused:
 			g.refusals++
 			env.Node.Log().Warn("cannot stop the growth of a device model", "vm", env.Name, "reason", answer.Detail)
-		case order.Kind == model.OrderLevel:
+		case command.Kind == model.CommandLevel:
 			g.refusals = 0
 			env.Say(events.DeviceModelTooLarge)
 		}

@@ -29,13 +29,13 @@ func TestOnlyAGuestWithATwinTakesCheckpoints(t *testing.T) {
 }
 
 func TestRemedyForAGrownDeviceModel(t *testing.T) {
-	migrate := model.Order{Kind: model.OrderMigrate, Move: model.MoveLive}
-	lower := model.Order{Kind: model.OrderLevel, Level: model.LevelHA}
+	migrate := model.Command{Kind: model.CommandMigrate, Move: model.MoveLive}
+	lower := model.Command{Kind: model.CommandLevel, Level: model.LevelHA}
 	for name, c := range map[string]struct {
 		refusals int
 		overdue  time.Duration
 		urgent   bool
-		want     model.Order
+		want     model.Command
 	}{
 		"first attempt":       {0, 0, true, migrate},
 		"few refusals":        {mostRefusals - 1, 0, true, migrate},

@@ -231,7 +231,7 @@ func (h *Host) resolveInherited() {
 		h.dropJoined()
 		open = slices.DeleteFunc(slices.Clone(h.inherited), func(guest string) bool { return !h.joining[guest] })
 	}
-	barrier := func() (model.Order, error) {
+	barrier := func() (model.Command, error) {
 		return n.Write(model.DocumentKey{Node: n.Self(), Number: node.DocumentBarrier}, struct{}{}), nil
 	}
 	for passed := false; !passed; passed = n.Rewrite(n.Context(), barrier) == nil {

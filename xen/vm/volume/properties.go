@@ -123,10 +123,10 @@ const recordRetry = 10 * time.Second
 // recordProperties adds them to the VM's definition. It returns when they are there or the daemon ends, and is not for the loop.
 func (v *Volume) recordProperties(all []hypervisor.DiskProperties) {
 	n, id := v.node, v.env.ID
-	change := func() (model.Order, error) {
+	change := func() (model.Command, error) {
 		definition, known := n.Definition(id)
 		if !known || v.released || definition.Disks.Properties.Known() || len(all) != len(definition.Disks.All()) {
-			return model.Order{}, errRecorded
+			return model.Command{}, errRecorded
 		}
 		for i, p := range all {
 			nthDisk(definition.Disks, i).Properties = p

@@ -194,25 +194,25 @@ func (m *Manager) snapshot(old *State) *State {
 
 // Publish tells the other members where this one serves remote callers.
 func (m *Manager) Publish(ctx context.Context, e Endpoint) error {
-	return m.rewrite(ctx, func() (model.Order, error) {
+	return m.rewrite(ctx, func() (model.Command, error) {
 		return m.node.Write(endpointKey(m.node.Self()), endpointDocument{format, e}), nil
 	})
 }
 
 // rewrite is node.Rewrite with a time limit, and with a snapshot that has the change.
-func (m *Manager) rewrite(ctx context.Context, change func() (model.Order, error)) error {
+func (m *Manager) rewrite(ctx context.Context, change func() (model.Command, error)) error {
 	limit := m.Patient(commitTimeout)
 	timeout := fmt.Errorf("the pool has not confirmed the change within %v. It may still take effect", limit)
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, timeout)
 	defer cancel()
 	for changed := false; !changed; {
-		err := m.node.Rewrite(ctx, func() (model.Order, error) {
+		err := m.node.Rewrite(ctx, func() (model.Command, error) {
 			if !m.node.Decides() {
-				return model.Order{}, fmt.Errorf("%s has no quorum, so it cannot change who has access", m.node.SelfName())
+				return model.Command{}, fmt.Errorf("%s has no quorum, so it cannot change who has access", m.node.SelfName())
 			}
 			order, err := change()
 			if err != nil {
-				return model.Order{}, err
+				return model.Command{}, err
 			}
 			origins, needed := m.storeOrigins()
 			changed = !needed

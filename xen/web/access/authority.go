@@ -99,7 +99,7 @@ func (m *Manager) MaintainAuthority(ctx context.Context, needed bool) error {
 	case a == nil && !needed, a != nil && a.enabled == s.Enabled && (!needed || a.holders == s.replicas):
 		return nil
 	}
-	err := m.rewrite(ctx, func() (model.Order, error) {
+	err := m.rewrite(ctx, func() (model.Command, error) {
 		n := m.node
 		var d authorityDocument
 		if !n.Read(authorityKey, &d) {
@@ -107,7 +107,7 @@ func (m *Manager) MaintainAuthority(ctx context.Context, needed bool) error {
 		}
 		replicas, enabled := n.Pool().Members().All()|n.Voters(), settings.Read(n).Remote.Enabled
 		if d.Holders == replicas && d.Enabled == enabled || d.Format > format {
-			return model.Order{}, errUpToDate
+			return model.Command{}, errUpToDate
 		}
 		if d.Holders&^replicas != 0 || enabled && !d.Enabled {
 			d.SigningKey = newSigningKey()
@@ -122,7 +122,7 @@ func (m *Manager) MaintainAuthority(ctx context.Context, needed bool) error {
 }
 
 // newAuthority runs in the loop, for well under a millisecond.
-func (m *Manager) newAuthority() (model.Order, error) {
+func (m *Manager) newAuthority() (model.Command, error) {
 	n := m.node
 	members := n.Pool().Members().All()
 	var addresses []netip.Addr

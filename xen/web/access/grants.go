@@ -152,11 +152,11 @@ func (g *grants) origins() originsDocument {
 }
 
 // storeOrigins returns the order that has to come before a change of the grants, if one is needed. It runs in the loop.
-func (m *Manager) storeOrigins() (order model.Order, needed bool) {
+func (m *Manager) storeOrigins() (order model.Command, needed bool) {
 	g := readGrants(m.node.Pool())
 	present := g.origins()
 	if maps.Equal(present.Origins, g.stored.Origins) {
-		return model.Order{}, false
+		return model.Command{}, false
 	}
 	return m.node.Write(originsKey, present), true
 }

@@ -22,7 +22,7 @@ func (m *Manager) RepeatRevocations(ctx context.Context, void *pool.State, overr
 	known := readGrants(void)
 	for {
 		var repeated []string
-		err := m.rewrite(ctx, func() (order model.Order, err error) {
+		err := m.rewrite(ctx, func() (order model.Command, err error) {
 			order, repeated, err = m.nextRevocation(known, overridden)
 			return order, err
 		})
@@ -40,11 +40,11 @@ func (m *Manager) RepeatRevocations(ctx context.Context, void *pool.State, overr
 }
 
 // nextRevocation returns the next write that is needed and what it revokes, or errUpToDate. It runs in the loop.
-func (m *Manager) nextRevocation(void *grants, overridden bool) (model.Order, []string, error) {
+func (m *Manager) nextRevocation(void *grants, overridden bool) (model.Command, []string, error) {
 	n := m.node
 	r := revival{valid: readGrants(n.Pool()), void: void, former: void.former(), overridden: overridden, adopted: map[grant]origin{}}
 	if max(r.valid.users.Format, r.valid.passwords.Format, r.valid.authority.Format) > format {
-		return model.Order{}, nil, errors.New("a later release has written the pool's users")
+		return model.Command{}, nil, errors.New("a later release has written the pool's users")
 	}
 	// As in the commands, the authority and the passwords change before the sessions end.
 	for _, step := range []struct {
@@ -65,7 +65,7 @@ func (m *Manager) nextRevocation(void *grants, overridden bool) (model.Order, []
 	if accounts := r.accountsInUse(); len(accounts) < len(r.valid.passwords.Accounts) {
 		return n.Write(passwordsKey, passwords{format, accounts}), nil, nil
 	}
-	return model.Order{}, nil, errUpToDate
+	return model.Command{}, nil, errUpToDate
 }
 
 // revival compares the pool's grants with those of a history that an override or a restore has made void.

@@ -61,10 +61,10 @@ func (s *State) Factors(name string) (password, totp bool) {
 
 // changePasswords is like changeUsers. It also drops the accounts that have no password or no user.
 func (m *Manager) changePasswords(ctx context.Context, change func(*users, map[string]account) error) error {
-	return m.rewrite(ctx, func() (model.Order, error) {
+	return m.rewrite(ctx, func() (model.Command, error) {
 		all, d := readUsers(m.node), readPasswords(m.node)
 		if d.Format > format || all.Format > format {
-			return model.Order{}, fail(connect.CodeFailedPrecondition, "a later release has written the pool's users: upgrade %s first", m.node.SelfName())
+			return model.Command{}, fail(connect.CodeFailedPrecondition, "a later release has written the pool's users: upgrade %s first", m.node.SelfName())
 		}
 		d.Format = format
 		err := change(&all, d.Accounts)

@@ -188,7 +188,7 @@ func (m *Manager) Remove(ctx context.Context, by Author, name, identity string) 
 func (m *Manager) RemoveAll(ctx context.Context, by string) (unreached []string, err error) {
 	ctx = context.WithoutCancel(ctx)
 	// The authority goes first, so that a member that confirms the users' revision has both changes.
-	if err := m.rewrite(ctx, func() (model.Order, error) { return m.newAuthority() }); err != nil {
+	if err := m.rewrite(ctx, func() (model.Command, error) { return m.newAuthority() }); err != nil {
 		return nil, err
 	}
 	if err := m.changeUsers(ctx, func(d *users) error { d.List = nil; return nil }); err != nil {

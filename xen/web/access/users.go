@@ -168,10 +168,10 @@ func parseRole(name string) (api.Role, error) {
 
 // changeUsers commits a change. change runs in the loop, and again if another change came first.
 func (m *Manager) changeUsers(ctx context.Context, change func(*users) error) error {
-	return m.rewrite(ctx, func() (model.Order, error) {
+	return m.rewrite(ctx, func() (model.Command, error) {
 		d := readUsers(m.node)
 		if d.Format > format {
-			return model.Order{}, fail(connect.CodeFailedPrecondition, "a later release has written the pool's users: upgrade %s first", m.node.SelfName())
+			return model.Command{}, fail(connect.CodeFailedPrecondition, "a later release has written the pool's users: upgrade %s first", m.node.SelfName())
 		}
 		d.Format = format
 		err := change(&d)

@@ -79,9 +79,9 @@ func (p *pool) set(key, value string) {
 	p.do(&v1.DoRequest{Order: &v1.DoRequest_Settings{Settings: &v1.PoolSettings{Values: map[string]string{key: value}}}})
 }
 
-func (p *pool) do(order *v1.DoRequest) {
+func (p *pool) do(command *v1.DoRequest) {
 	p.t.Helper()
-	answer, err := daemontest.Client(p.A.Socket).Do(p.t.Context(), connect.NewRequest(order))
+	answer, err := daemontest.Client(p.A.Socket).Do(p.t.Context(), connect.NewRequest(command))
 	require.NoError(p.t, err)
 	require.Equal(p.t, v1.DoResponse_DONE, answer.Msg.State, answer.Msg.Text)
 }

@@ -256,7 +256,7 @@ func TestRealSockets(t *testing.T) {
 
 	p.addUser("deputy", "admin") // the last admin could not be removed
 	c := p.browser(p.A, "it", "admin")
-	r := c.post(rpc.PoolDoProcedure, clearOrder)
+	r := c.post(rpc.PoolDoProcedure, clearCommand)
 	assert.Equal(t, []any{ok, 2, uint16(tls.VersionTLS13)}, []any{r.StatusCode, r.ProtoMajor, r.TLS.Version})
 	assert.Equal(t, http.StatusForbidden, c.post("/v1/upload", "{}").StatusCode)
 	assert.Equal(t, ok, c.post(rpc.AccessRemoveUserProcedure, `{"user": "it"}`).StatusCode, "who removes themselves still gets the answer")

@@ -22,8 +22,8 @@ func (p *pool) overrideOnB(lost ...*daemontest.Member) {
 	}
 	p.B.PowerOn()
 	time.Sleep(30 * time.Second)
-	order := &v1.DoRequest{Confirm: "a", Order: &v1.DoRequest_DeclareDead{DeclareDead: &v1.AboutMember{Member: "a"}}}
-	answer, err := daemontest.Client(p.B.Socket).Do(p.t.Context(), connect.NewRequest(order))
+	command := &v1.DoRequest{Confirm: "a", Order: &v1.DoRequest_DeclareDead{DeclareDead: &v1.AboutMember{Member: "a"}}}
+	answer, err := daemontest.Client(p.B.Socket).Do(p.t.Context(), connect.NewRequest(command))
 	require.NoError(p.t, err)
 	require.Equal(p.t, v1.DoResponse_DONE, answer.Msg.State, answer.Msg.Text)
 	time.Sleep(5 * time.Second)

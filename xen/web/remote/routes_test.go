@@ -32,7 +32,7 @@ const (
 	operators      = "nyy nyy - --"
 	admins         = "nny nny - --"
 	adminsShell    = "nny nnn - --"
-	adminOrder     = "nry nry - --"
+	adminCommand   = "nry nry - --"
 	dangerous      = "nry nnn - --"
 	operatorsShell = "nyy nnn - --"
 )
@@ -105,23 +105,23 @@ var webSockets = map[string]string{
 	"/v1/serial": operators,
 }
 
-// orders are given as dry runs. db runs on a, and has a mirrored disk and a recovery copy. off is stopped.
-var orders = []struct{ field, body, want string }{
+// commands are given as dry runs. db runs on a, and has a mirrored disk and a recovery copy. off is stopped.
+var commands = []struct{ field, body, want string }{
 	{"protect", `{"vm": "db", "level": "restart"}`, operators},
 	{"protect", `{"vm": "new", "level": "ha", "config": "name = 'new'"}`, dangerous},
 	{"protect", `{"vm": "db", "level": "ha"}, "force": true`, operatorsShell},
-	{"protect_guest", `{"vm": "db", "on": "a", "level": "restart"}`, adminOrder},
+	{"protect_guest", `{"vm": "db", "on": "a", "level": "restart"}`, adminCommand},
 	{"protect_shared", `{"vm": "new", "level": "restart", "config": "name = 'new'"}`, dangerous},
 	{"import_vm", `{"vm": "new", "level": "ha", "config": "name = 'new'"}`, dangerous},
-	{"create_vm", `{"vm": "new", "level": "ha", "memoryMib": 64, "diskBytes": [1048576]}`, adminOrder},
-	{"clone_vm", `{"vm": "db", "as": {"name": "copy"}}`, adminOrder},
+	{"create_vm", `{"vm": "new", "level": "ha", "memoryMib": 64, "diskBytes": [1048576]}`, adminCommand},
+	{"clone_vm", `{"vm": "db", "as": {"name": "copy"}}`, adminCommand},
 	{"change_disc", `{"vm": "db"}`, operators},
-	{"change_disc", `{"vm": "db", "iso": "/srv/debian.iso"}`, adminOrder},
+	{"change_disc", `{"vm": "db", "iso": "/srv/debian.iso"}`, adminCommand},
 	{"reboot", `{"vm": "db"}`, operators},
-	{"revert_snapshot", `{"vm": "off", "snapshot": "monday"}`, adminOrder},
-	{"delete_vm", `{"vm": "off"}`, adminOrder},
+	{"revert_snapshot", `{"vm": "off", "snapshot": "monday"}`, adminCommand},
+	{"delete_vm", `{"vm": "off"}`, adminCommand},
 	{"take_snapshot", `{"vm": "db"}`, operators},
-	{"delete_snapshot", `{"vm": "db", "all": true}`, adminOrder},
+	{"delete_snapshot", `{"vm": "db", "all": true}`, adminCommand},
 	{"start", `{"vm": "off"}`, operators},
 	{"stop", `{"vm": "db"}`, operators},
 	{"forget", `{"vm": "off"}`, dangerous},
@@ -140,17 +140,17 @@ var orders = []struct{ field, body, want string }{
 	{"unclaim", `{"vm": "db", "on": "a"}`, dangerous},
 	{"discard_copy", `{"vm": "db", "on": "b"}`, operatorsShell}, // its planner finds no diverged copy before it checks the role
 	{"store_backup", `{"vm": "db", "destination": "nas"}`, operators},
-	{"restore_backup", `{"vm": "db", "destination": "nas", "backup": "db.tar"}`, adminOrder},
-	{"set_destination", `{"name": "nas", "folder": "/mnt/nas"}`, adminOrder},
+	{"restore_backup", `{"vm": "db", "destination": "nas", "backup": "db.tar"}`, adminCommand},
+	{"set_destination", `{"name": "nas", "folder": "/mnt/nas"}`, adminCommand},
 	{"backup", `{"vm": "db"}`, dangerous},
 	{"restore", `{"vm": "off"}`, dangerous},
 	{"set", `{"name": "db", "policy": {"group": "ward"}}`, operators},
-	{"set", `{"name": "a", "policy": {"site": "north"}}`, adminOrder},
-	{"settings", `{"values": {"remote.session": "1h"}}`, adminOrder},
+	{"set", `{"name": "a", "policy": {"site": "north"}}`, adminCommand},
+	{"settings", `{"values": {"remote.session": "1h"}}`, adminCommand},
 	{"settings", `{"values": {"remote.enabled": "off"}}`, dangerous},
 	{"settings", `{"values": {"remote.enabled": "default"}}`, dangerous},
 	{"apart", `{"vms": ["db", "off"]}`, operators},
-	{"apply", `{"file": ""}`, adminOrder},
+	{"apply", `{"file": ""}`, adminCommand},
 	{"place", `{"vm": "new", "level": "ha", "memoryMib": 64}`, operators},
 	{"add_recovery", `{"vm": "off", "on": "c"}`, operators},
 	{"add_recovery", `{"vm": "off", "on": "c", "bridges": {"names": {"xenbr0": "xenbr1"}}}`, dangerous},
@@ -159,21 +159,21 @@ var orders = []struct{ field, body, want string }{
 	{"fail_over", `{"vm": "db"}`, dangerous},
 	{"fail_back", `{"vm": "db"}`, operators},
 	{"show_config", `{"vm": "db"}`, operators},
-	{"configure", `{"vm": "db", "vcpus": 2, "setNics": [{"vlan": 30}], "addDisks": [{"bytes": 512}], "restart": true}`, adminOrder},
+	{"configure", `{"vm": "db", "vcpus": 2, "setNics": [{"vlan": 30}], "addDisks": [{"bytes": 512}], "restart": true}`, adminCommand},
 	{"configure", `{"vm": "db", "config": "name = 'db'"}`, dangerous},
 	{"configure", `{"vm": "db", "addNics": ["bridge=xenbr1"]}`, dangerous},
 	{"configure", `{"vm": "db", "addDisks": [{"bytes": 512}, {"name": "xvdc", "device": "/dev/none"}]}`, dangerous},
 	{"mute", `{"name": "db", "seconds": 60}`, operators},
-	{"power_down", `{}`, adminOrder},
-	{"drill", `{"member": "b"}`, adminOrder},
-	{"update", `{}`, adminOrder},
-	{"reboot_member", `{"member": "b"}`, adminOrder},
-	{"use_disks", `{"member": "b", "use": "space"}`, adminOrder},
-	{"add_bridge", `{"member": "b"}`, adminOrder},
-	{"add_link", `{"link": "a1"}`, adminOrder},
-	{"add_ssh_key", `{"member": "b"}`, adminOrder},
-	{"qualify", `{"member": "b"}`, adminOrder},
-	{"restart_daemon", `{"member": "b"}`, adminOrder},
+	{"power_down", `{}`, adminCommand},
+	{"drill", `{"member": "b"}`, adminCommand},
+	{"update", `{}`, adminCommand},
+	{"reboot_member", `{"member": "b"}`, adminCommand},
+	{"use_disks", `{"member": "b", "use": "space"}`, adminCommand},
+	{"add_bridge", `{"member": "b"}`, adminCommand},
+	{"add_link", `{"link": "a1"}`, adminCommand},
+	{"add_ssh_key", `{"member": "b"}`, adminCommand},
+	{"qualify", `{"member": "b"}`, adminCommand},
+	{"restart_daemon", `{"member": "b"}`, adminCommand},
 }
 
 func TestTablesAreComplete(t *testing.T) {
@@ -190,8 +190,8 @@ func TestTablesAreComplete(t *testing.T) {
 	assert.ElementsMatch(t, paths, slices.Collect(maps.Keys(routes)), "decide who may call a new route")
 
 	tested := map[string]bool{}
-	for _, order := range orders {
-		tested[order.field] = true
+	for _, command := range commands {
+		tested[command.field] = true
 	}
 	fields := (&v1.DoRequest{}).ProtoReflect().Descriptor().Oneofs().ByName("order").Fields()
 	for i := range fields.Len() {
@@ -283,9 +283,9 @@ func TestEveryOrder(t *testing.T) {
 		p.do(&v1.DoRequest{Order: &v1.DoRequest_Stop{Stop: &v1.AboutVM{Vm: "off"}}})
 		time.Sleep(5 * time.Second)
 		columns, foreign := p.callers()
-		for _, order := range orders {
-			body := fmt.Sprintf(`{"dryRun": true, %q: %s}`, order.field, order.body)
-			check(t, columns, foreign, body, order.want, rpc.PoolDoProcedure, func() string { return body })
+		for _, command := range commands {
+			body := fmt.Sprintf(`{"dryRun": true, %q: %s}`, command.field, command.body)
+			check(t, columns, foreign, body, command.want, rpc.PoolDoProcedure, func() string { return body })
 		}
 
 		const show = `{"showConfig": {"vm": "db"}}`

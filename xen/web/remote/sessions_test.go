@@ -23,7 +23,7 @@ import (
 const (
 	ok           = http.StatusOK
 	unauthorized = http.StatusUnauthorized
-	clearOrder   = `{"dryRun": true, "clear": {}}`
+	clearCommand = `{"dryRun": true, "clear": {}}`
 )
 
 func (p *pool) opens(link string) bool {
@@ -163,7 +163,7 @@ func TestWithoutQuorum(t *testing.T) {
 			session := c.whoAmI()
 			assert.Equal(t, []string{"viewer", "admin"}, []string{session.Role, session.GrantedRole})
 			assert.Equal(t, ok, c.status())
-			r := c.post(rpc.PoolDoProcedure, clearOrder)
+			r := c.post(rpc.PoolDoProcedure, clearCommand)
 			assert.Equal(t, http.StatusForbidden, r.StatusCode)
 			assert.Contains(t, r.body, "no quorum")
 		}

@@ -18,13 +18,13 @@ import (
 )
 
 func startCommand(t Terminal) *cobra.Command {
-	o := ordering{asking: asking{Terminal: t}}
+	o := submission{asking: asking{Terminal: t}}
 	cmd := &cobra.Command{
 		Use: "start VM", Short: "Start a VM",
 		Long: "Starts a VM, and waits until it runs. Refuses if a disk was changed from dom0 while the VM was off: see keep-copy.",
 		Args: names(1, "the name of one VM"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Start{Start: &v1.AboutVM{Vm: args[0]}}})
+			return o.submit(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Start{Start: &v1.AboutVM{Vm: args[0]}}})
 		},
 	}
 	o.flags(cmd)
@@ -32,7 +32,7 @@ func startCommand(t Terminal) *cobra.Command {
 }
 
 func resumeCommand(t Terminal) *cobra.Command {
-	o, r := ordering{asking: asking{Terminal: t}}, &v1.DoRequest{}
+	o, r := submission{asking: asking{Terminal: t}}, &v1.DoRequest{}
 	cmd := &cobra.Command{
 		Use: "resume HOST", Short: "End a host's maintenance, or cancel its leave",
 		Long: `Ends the maintenance of a host, or keeps a host that is leaving in the pool. VMs may run there again.
@@ -42,7 +42,7 @@ migrate live are named, and stay. That also works if the maintenance has ended a
 		Args: names(1, "the name of one HOST"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			r.Order = &v1.DoRequest_Resume{Resume: &v1.AboutMember{Member: args[0]}}
-			return o.order(cmd.Context(), r)
+			return o.submit(cmd.Context(), r)
 		},
 	}
 	o.flags(cmd)
@@ -51,7 +51,7 @@ migrate live are named, and stay. That also works if the maintenance has ended a
 }
 
 func leaveCommand(t Terminal) *cobra.Command {
-	o := ordering{asking: asking{Terminal: t}}
+	o := submission{asking: asking{Terminal: t}}
 	var confirm string
 	cmd := &cobra.Command{
 		Use: "leave MEMBER", Short: "Remove a host or the witness from the pool",
@@ -63,9 +63,9 @@ At a shell's prompt on Linux, confirm by typing the member's name, or with --con
 			r := &v1.DoRequest{Order: &v1.DoRequest_Leave{Leave: &v1.AboutMember{Member: args[0]}}}
 			scriptOnTerminal := o.terminalInput() != nil && !terminal.Typed()
 			if scriptOnTerminal && confirm == "" {
-				return o.order(cmd.Context(), r)
+				return o.submit(cmd.Context(), r)
 			}
-			return o.orderAfterAsking(cmd.Context(), r, args[0], confirm)
+			return o.submitAfterAsking(cmd.Context(), r, args[0], confirm)
 		},
 	}
 	o.flags(cmd)
@@ -74,14 +74,14 @@ At a shell's prompt on Linux, confirm by typing the member's name, or with --con
 }
 
 func clearCommand(t Terminal) *cobra.Command {
-	o := ordering{asking: asking{Terminal: t}}
+	o := submission{asking: asking{Terminal: t}}
 	cmd := &cobra.Command{
 		Use: "clear", Short: "Return repaired components to service",
 		Long: "Disks, hosts and VMs that fail too often are taken out of service. After a repair, this command resets all failure counts and returns them to service.\n" +
 			"It also dismisses the to-dos about VMs that declare-dead has dropped, brought back or rolled back.",
 		Args: names(0, "no name"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Clear{Clear: &v1.Clear{}}})
+			return o.submit(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Clear{Clear: &v1.Clear{}}})
 		},
 	}
 	o.flags(cmd)
@@ -89,7 +89,7 @@ func clearCommand(t Terminal) *cobra.Command {
 }
 
 func protectCommand(t Terminal) *cobra.Command {
-	o := ordering{asking: asking{Terminal: t}}
+	o := submission{asking: asking{Terminal: t}}
 	var from, on, second, confirm string
 	var boot, force, shared bool
 	cmd := &cobra.Command{
@@ -119,7 +119,7 @@ daemon stops. Confirm that by typing the VM's name, or with --confirm VM.`,
 					return errors.New("--on takes the name of a host, which uses its own configuration file; for --from or --shared, run the command on that host")
 				}
 				guest := &v1.ProtectGuest{Vm: args[0], Level: args[1], On: on, Second: second, Boot: boot}
-				return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_ProtectGuest{ProtectGuest: guest}, Force: force})
+				return o.submit(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_ProtectGuest{ProtectGuest: guest}, Force: force})
 			}
 			p := &v1.Protect{Vm: args[0], Level: args[1], Second: second, Boot: boot, ConfigIsDefault: from == ""}
 			config, err := o.configuration(cmd, args[0], from)
@@ -129,7 +129,7 @@ daemon stops. Confirm that by typing the VM's name, or with --confirm VM.`,
 			if p.Config = config; shared {
 				return o.protectShared(cmd.Context(), p, force, confirm)
 			}
-			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: p}, Force: force})
+			return o.submit(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: p}, Force: force})
 		},
 	}
 	o.flags(cmd)
@@ -144,7 +144,7 @@ daemon stops. Confirm that by typing the VM's name, or with --confirm VM.`,
 }
 
 // configuration reads how the guest is made. A VM that the pool has needs none.
-func (o *ordering) configuration(cmd *cobra.Command, vm, from string) (string, error) {
+func (o *submission) configuration(cmd *cobra.Command, vm, from string) (string, error) {
 	if o.remote != nil && from == "" { // a file on this machine says nothing about the pool's guest
 		return "", nil
 	}
@@ -166,7 +166,7 @@ func (o *ordering) configuration(cmd *cobra.Command, vm, from string) (string, e
 }
 
 func forgetCommand(t Terminal) *cobra.Command {
-	o := ordering{asking: asking{Terminal: t}}
+	o := submission{asking: asking{Terminal: t}}
 	confirm, force := "", false
 	cmd := &cobra.Command{
 		Use: "forget VM", Short: "Stop protecting a VM, and keep its disks",
@@ -185,7 +185,7 @@ says where the newest data is. Confirm by typing the VM's name, or with --confir
 					return err
 				}
 			}
-			return o.order(cmd.Context(), r)
+			return o.submit(cmd.Context(), r)
 		},
 	}
 	o.flags(cmd)
@@ -195,7 +195,7 @@ says where the newest data is. Confirm by typing the VM's name, or with --confir
 }
 
 // confirmForget asks even if the dry run is refused, because --when-ready may wait that out.
-func (o *ordering) confirmForget(ctx context.Context, r *v1.DoRequest, confirm string) error {
+func (o *submission) confirmForget(ctx context.Context, r *v1.DoRequest, confirm string) error {
 	name := r.GetForget().Vm
 	r.DryRun = true
 	preview, err := o.send(ctx, r)
@@ -207,8 +207,8 @@ func (o *ordering) confirmForget(ctx context.Context, r *v1.DoRequest, confirm s
 	return err
 }
 
-// orderAfterAsking asks only a person for a confirmation. It is for commands that scripts have always run without one.
-func (o *ordering) orderAfterAsking(ctx context.Context, r *v1.DoRequest, name, confirm string) error {
+// submitAfterAsking asks only a person for a confirmation. It is for commands that scripts have always run without one.
+func (o *submission) submitAfterAsking(ctx context.Context, r *v1.DoRequest, name, confirm string) error {
 	_, isFile := o.In.(*os.File)
 	redirected := isFile && o.terminalInput() == nil // a prompt would take a script's input for the answer
 	if !o.dryRun && (confirm != "" || o.Watched && !o.json && !redirected) {
@@ -223,11 +223,11 @@ func (o *ordering) orderAfterAsking(ctx context.Context, r *v1.DoRequest, name, 
 			return err
 		}
 	}
-	return o.order(ctx, r)
+	return o.submit(ctx, r)
 }
 
 // confirm makes certain that an order is meant: the name has to be typed, or given.
-func (o *ordering) confirm(ctx context.Context, name, given, meaning string) (string, error) {
+func (o *submission) confirm(ctx context.Context, name, given, meaning string) (string, error) {
 	if given == "" && o.Watched && !o.json {
 		fmt.Fprintf(o.Out, "%s\nType %s to confirm: ", meaning, name)
 		var err error
@@ -245,7 +245,7 @@ func (o *ordering) confirm(ctx context.Context, name, given, meaning string) (st
 }
 
 // readLine returns the answer to a prompt. It fails at Ctrl-C and Ctrl-D, and then ends the prompt's line.
-func (o *ordering) readLine(ctx context.Context) (string, error) {
+func (o *submission) readLine(ctx context.Context) (string, error) {
 	line, err := interruptible(ctx, func() (string, error) { return bufio.NewReader(o.In).ReadString('\n') })
 	if err != nil {
 		fmt.Fprintln(o.Out)

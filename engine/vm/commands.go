@@ -12,42 +12,42 @@ var (
 	busy        = Obstacle{model.CodeBusy, "another operation on the VM is under way; wait until it is done"}
 )
 
-// Order begins to carry out an order that takes this host several steps, unless something is in the way.
-func (v *VM) Order(o *model.Order, until model.Time) Obstacle {
+// HandleCommand begins to carry out an order that takes this host several steps, unless something is in the way.
+func (v *VM) HandleCommand(o *model.Command, until model.Time) Obstacle {
 	if in := v.Refuse(o); in != (Obstacle{}) {
 		return in
 	}
-	if o.Kind == model.OrderFailOver && v.pendingMove.is(model.OrderTestFailOver) { // an emergency does not wait for a test
+	if o.Kind == model.CommandFailOver && v.pendingMove.is(model.CommandTestFailOver) { // an emergency does not wait for a test
 		v.recovery.endTest(Obstacle{model.CodeBusy, "the VM is started from the recovery copy, which ends the test"})
 	} else if v.pendingMove.kind != 0 {
 		return busy
 	}
-	if o.Kind == model.OrderMigrate || o.Kind == model.OrderHandOver {
-		v.pendingMove.start(model.OrderMigrate, v.wayFor(o.Move), until)
+	if o.Kind == model.CommandMigrate || o.Kind == model.CommandHandOver {
+		v.pendingMove.start(model.CommandMigrate, v.wayFor(o.Move), until)
 		return Obstacle{}
 	}
 	v.pendingMove.start(o.Kind, model.MoveDefault, until)
 	switch o.Kind {
-	case model.OrderReplaceHome:
+	case model.CommandReplaceHome:
 		v.partner.replace(o.Homes.First(), false)
-	case model.OrderFailOver:
+	case model.CommandFailOver:
 		v.notify(model.NoticeOverride, v.Self).Gen = v.cfg.Gen
-	case model.OrderTestFailOver:
+	case model.CommandTestFailOver:
 		v.recovery.beginTest()
 	}
 	return Obstacle{}
 }
 
 // Refuse returns why this host cannot carry an order out.
-func (v *VM) Refuse(o *model.Order) Obstacle {
+func (v *VM) Refuse(o *model.Command) Obstacle {
 	switch {
-	case o.Kind == model.OrderFailOver || o.Kind == model.OrderFailBack || o.Kind == model.OrderTestFailOver:
+	case o.Kind == model.CommandFailOver || o.Kind == model.CommandFailBack || o.Kind == model.CommandTestFailOver:
 		return v.refuseRecovery(o)
 	case !v.isPrimary() || v.instance.state != running:
 		return notRunning
-	case o.Kind == model.OrderReplaceHome:
+	case o.Kind == model.CommandReplaceHome:
 		return v.refuseHome(o)
-	case o.Kind == model.OrderHandOver && !v.cfg.Shared:
+	case o.Kind == model.CommandHandOver && !v.cfg.Shared:
 		return Obstacle{model.CodeSharedStorage, "its disk is no shared storage"}
 	case o.Node != model.NoNode && v.partner.home != o.Node:
 		return Obstacle{model.CodeNotHere, "the VM can move to its other home only"}
@@ -66,7 +66,7 @@ func (v *VM) Refuse(o *model.Order) Obstacle {
 }
 
 // refuseHome returns why the VM cannot have its second copy on another host as an operator wants.
-func (v *VM) refuseHome(o *model.Order) Obstacle {
+func (v *VM) refuseHome(o *model.Command) Obstacle {
 	to := o.Homes.First()
 	_, err := v.node.SecondHome(o.VM, model.Nodes(to))
 	switch {
@@ -91,11 +91,11 @@ func (v *VM) refuseHome(o *model.Order) Obstacle {
 }
 
 // refuseRecovery returns why an order about a recovery copy cannot be carried out here.
-func (v *VM) refuseRecovery(o *model.Order) Obstacle {
+func (v *VM) refuseRecovery(o *model.Command) Obstacle {
 	if v.cfg.Gen == 0 {
 		return NotHere
 	}
-	if o.Kind == model.OrderFailBack {
+	if o.Kind == model.CommandFailBack {
 		switch {
 		case !v.isPrimary() || v.instance.state != running:
 			return notRunning
@@ -111,7 +111,7 @@ func (v *VM) refuseRecovery(o *model.Order) Obstacle {
 		return Obstacle{model.CodeRecoveryCopy, "there is no recovery copy of the VM, or it cannot be used at present"}
 	case !v.recovery.hasPoint():
 		return noPoint
-	case o.Kind == model.OrderFailOver && v.node.Peer(v.cfg.Primary).Answers():
+	case o.Kind == model.CommandFailOver && v.node.Peer(v.cfg.Primary).Answers():
 		return primaryAlive
 	}
 	return Obstacle{}

@@ -13,17 +13,17 @@ func (w *World) DeclareDead(id, dead model.NodeID) {
 		w.nodes[id].overrode = true
 		w.monitor.overriding(w.nodes[id])
 	})
-	w.order(id, model.Order{Kind: model.OrderDeclareDead, Node: dead})
+	w.submit(id, model.Command{Kind: model.CommandDeclareDead, Node: dead})
 }
 
 // ForceStart is the operator's order to start a VM from the copy on a host.
 func (w *World) ForceStart(id model.NodeID, vm model.VMID) {
 	w.monitor.vms[vm].ordered, w.monitor.vms[vm].forced = id, id
-	w.order(id, model.Order{Kind: model.OrderForceStart, VM: vm, Node: id})
+	w.submit(id, model.Command{Kind: model.CommandForceStart, VM: vm, Node: id})
 }
 
-// order gives a member an order.
-func (w *World) order(id model.NodeID, o model.Order) {
+// submit gives a member an order.
+func (w *World) submit(id model.NodeID, o model.Command) {
 	if id != model.NoNode {
 		w.At(w.now, func() { w.give(w.nodes[id], o) })
 	}
@@ -40,9 +40,9 @@ const persistent = 10 * time.Minute
 
 // toPool gives an order to the first member that works, knows itself to be one and can reach the pool. The
 // order must not be about it. It passes the order on if it has to.
-func (w *World) toPool(o model.Order) { w.orderFrom(o, operatorPatience) }
+func (w *World) toPool(o model.Command) { w.submitFrom(o, operatorPatience) }
 
-func (w *World) orderFrom(o model.Order, tries int) {
+func (w *World) submitFrom(o model.Command, tries int) {
 	w.At(w.now, func() {
 		for _, m := range w.nodes[1:] {
 			reaches := m.running() && m.node.Pool().Members().All().Has(m.id) && (m.node.Leader() != model.NoNode || tries == 0)
@@ -52,7 +52,7 @@ func (w *World) orderFrom(o model.Order, tries int) {
 			}
 		}
 		if tries > 0 {
-			w.At(w.now.Add(operatorPause), func() { w.orderFrom(o, tries-1) })
+			w.At(w.now.Add(operatorPause), func() { w.submitFrom(o, tries-1) })
 		}
 	})
 }
@@ -61,7 +61,7 @@ func (w *World) orderFrom(o model.Order, tries int) {
 func (w *World) JoinHost(id model.NodeID) {
 	w.nodes[id].spare = false
 	w.powerUp(w.nodes[id])
-	w.toPool(model.Order{Kind: model.OrderJoin, Node: id, Within: persistent})
+	w.toPool(model.Command{Kind: model.CommandJoin, Node: id, Within: persistent})
 	w.stateHost(id)
 }
 
@@ -69,12 +69,12 @@ func (w *World) JoinHost(id model.NodeID) {
 func (w *World) JoinWitness(id model.NodeID) {
 	w.nodes[id].spare = false
 	w.powerUp(w.nodes[id])
-	w.toPool(model.Order{Kind: model.OrderJoin, Node: id, Witness: true, Within: persistent})
+	w.toPool(model.Command{Kind: model.CommandJoin, Node: id, Witness: true, Within: persistent})
 }
 
 // LeaveHost has a host give up its copies and leave the pool.
 func (w *World) LeaveHost(id model.NodeID) {
-	w.toPool(model.Order{Kind: model.OrderLeave, Node: id, Retain: id != model.NoNode && w.nodes[id].needed()})
+	w.toPool(model.Command{Kind: model.CommandLeave, Node: id, Retain: id != model.NoNode && w.nodes[id].needed()})
 	if !w.dismissing {
 		w.dismissRetained()
 	}
@@ -82,12 +82,12 @@ func (w *World) LeaveHost(id model.NodeID) {
 
 // ReplaceHome has the second copy of a VM moved from one host to another.
 func (w *World) ReplaceHome(vm model.VMID, from, to model.NodeID) {
-	w.toPool(model.Order{Kind: model.OrderReplaceHome, VM: vm, Node: from, Homes: model.Nodes(to)})
+	w.toPool(model.Command{Kind: model.CommandReplaceHome, VM: vm, Node: from, Homes: model.Nodes(to)})
 }
 
 // SetLevel has a running VM protected at another level.
 func (w *World) SetLevel(vm model.VMID, level model.Level) {
-	w.toPool(model.Order{Kind: model.OrderLevel, VM: vm, Level: level})
+	w.toPool(model.Command{Kind: model.CommandLevel, VM: vm, Level: level})
 }
 
 // Migrate has a VM run on its other home.
@@ -95,14 +95,14 @@ func (w *World) Migrate(vm model.VMID) { w.MigrateBy(vm, model.MoveDefault) }
 
 // MigrateBy is Migrate in a certain way.
 func (w *World) MigrateBy(vm model.VMID, how model.Move) {
-	w.toPool(model.Order{Kind: model.OrderMigrate, VM: vm, Move: how})
+	w.toPool(model.Command{Kind: model.CommandMigrate, VM: vm, Move: how})
 }
 
 // Maintain puts a host into maintenance, or ends that.
 func (w *World) Maintain(id model.NodeID, on bool) {
-	o := model.Order{Kind: model.OrderMaintain, Node: id}
+	o := model.Command{Kind: model.CommandMaintain, Node: id}
 	if !on {
-		o.Kind, o.Within = model.OrderResume, persistent
+		o.Kind, o.Within = model.CommandResume, persistent
 	}
 	w.toPool(o)
 }
@@ -114,7 +114,7 @@ func (w *World) ClearFaults() { w.clearFaults(30) }
 func (w *World) clearFaults(looks int) {
 	for _, m := range w.nodes[1:] {
 		if m.running() && (m.node.Pool().Troubled() || slices.ContainsFunc(w.vms[1:], func(v *load) bool { return m.node.Unbootable(v.id) })) {
-			w.toPool(model.Order{Kind: model.OrderClear, Within: persistent})
+			w.toPool(model.Command{Kind: model.CommandClear, Within: persistent})
 			break
 		}
 	}
@@ -124,13 +124,13 @@ func (w *World) clearFaults(looks int) {
 }
 
 // StateRule has a rule stated for a component; the order needs no kind.
-func (w *World) StateRule(o model.Order) {
-	o.Kind, o.Within = model.OrderRepair, persistent
+func (w *World) StateRule(o model.Command) {
+	o.Kind, o.Within = model.CommandRepair, persistent
 	w.toPool(o)
 }
 
-// OrderVM has a VM protected that was not when the pool was set up; an operator tells the first member that works.
-func (w *World) OrderVM(vm model.VMID) {
+// CommandVM has a VM protected that was not when the pool was set up; an operator tells the first member that works.
+func (w *World) CommandVM(vm model.VMID) {
 	v := w.vms[vm]
 	w.toPool(w.creation(v))
 	if v.recovery != model.NoNode {
@@ -139,33 +139,33 @@ func (w *World) OrderVM(vm model.VMID) {
 }
 
 // HandOver has the VM, on shared storage, run by its other home.
-func (w *World) HandOver(vm model.VMID) { w.toPool(model.Order{Kind: model.OrderHandOver, VM: vm}) }
+func (w *World) HandOver(vm model.VMID) { w.toPool(model.Command{Kind: model.CommandHandOver, VM: vm}) }
 
 // FailOver is the operator's order to a host to start a VM from the recovery copy there.
 func (w *World) FailOver(id model.NodeID, vm model.VMID) {
 	w.monitor.vms[vm].failOver = true
-	w.order(id, model.Order{Kind: model.OrderFailOver, VM: vm, Node: id})
+	w.submit(id, model.Command{Kind: model.CommandFailOver, VM: vm, Node: id})
 }
 
 // FailBack is the order to return a VM, which runs on its recovery copy on a host, to its homes.
 func (w *World) FailBack(id model.NodeID, vm model.VMID) {
-	w.order(id, model.Order{Kind: model.OrderFailBack, VM: vm, Within: persistent})
+	w.submit(id, model.Command{Kind: model.CommandFailBack, VM: vm, Within: persistent})
 }
 
 // TestFailOver is the order to the host with a VM's recovery copy to try it.
 func (w *World) TestFailOver(id model.NodeID, vm model.VMID) {
-	w.order(id, model.Order{Kind: model.OrderTestFailOver, VM: vm})
+	w.submit(id, model.Command{Kind: model.CommandTestFailOver, VM: vm})
 }
 
 // AddRecovery is the operator's order to give a VM a recovery copy on a host. The VM must have been declared as Covered.
 func (w *World) AddRecovery(vm model.VMID, id model.NodeID, target time.Duration) {
 	cfg := w.Config(vm)
 	moves := cfg.Recovery != model.NoNode && cfg.Recovery != id && cfg.Former.Empty()
-	w.toPool(model.Order{Kind: model.OrderAddRecovery, Within: persistent, VM: vm, Node: id, Target: target, Retain: moves})
+	w.toPool(model.Command{Kind: model.CommandAddRecovery, Within: persistent, VM: vm, Node: id, Target: target, Retain: moves})
 }
 
 // RemoveRecovery is the order to end it.
 func (w *World) RemoveRecovery(vm model.VMID) {
 	w.vms[vm].recovery = model.NoNode // nobody orders it again
-	w.toPool(model.Order{Kind: model.OrderRemoveRecovery, Within: persistent, VM: vm})
+	w.toPool(model.Command{Kind: model.CommandRemoveRecovery, Within: persistent, VM: vm})
 }

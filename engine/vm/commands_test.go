@@ -13,14 +13,14 @@ import (
 // TestPendingMovesEnd: what an operator wanted of the homes of a VM does not come true when nobody expects it any more, and has an answer.
 func TestPendingMovesEnd(t *testing.T) {
 	for name, c := range map[string]struct {
-		kind     model.OrderKind
+		kind     model.CommandKind
 		governed bool
 		next     func(*pool.Config)
 		code     model.Code
 	}{
-		"moved":                     {model.OrderMigrate, false, func(c *pool.Config) { c.Primary = 2 }, model.CodeNone},
-		"started here again":        {model.OrderMigrate, false, func(*pool.Config) {}, model.CodeFailed},
-		"another home, and it left": {model.OrderReplaceHome, false, func(c *pool.Config) { c.Primary = 2 }, model.CodeNotHere},
+		"moved":                     {model.CommandMigrate, false, func(c *pool.Config) { c.Primary = 2 }, model.CodeNone},
+		"started here again":        {model.CommandMigrate, false, func(*pool.Config) {}, model.CodeFailed},
+		"another home, and it left": {model.CommandReplaceHome, false, func(c *pool.Config) { c.Primary = 2 }, model.CodeNotHere},
 		"a policy's, and it left":   {0, true, func(c *pool.Config) { c.Primary = 2 }, model.CodeNone},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -28,7 +28,7 @@ func TestPendingMovesEnd(t *testing.T) {
 			if c.kind != 0 {
 				v.pendingMove.start(c.kind, model.MoveDefault, model.Never)
 			}
-			if c.kind != model.OrderMigrate {
+			if c.kind != model.CommandMigrate {
 				v.partner.replace(3, c.governed)
 			}
 			next := v.cfg
@@ -45,7 +45,7 @@ func TestPendingMovesEnd(t *testing.T) {
 	}
 
 	v := homes(1, 2) // out of service, it is told that it stays, and does not move when it is cleared
-	v.instance.state, v.pendingMove.kind = running, model.OrderMigrate
+	v.instance.state, v.pendingMove.kind = running, model.CommandMigrate
 	v.n().retired[pool.Part{Component: model.ComponentVM, VM: 7}] = true
 	v.sayStays()
 	require.Equal(t, []Obstacle{retired}, v.n().answered)
@@ -56,7 +56,7 @@ func TestPendingMovesEnd(t *testing.T) {
 func TestPendingMoveInTime(t *testing.T) {
 	v := homes(1, 2)
 	v.instance.state = running
-	v.pendingMove.start(model.OrderMigrate, model.MoveDefault, v.n().now.Add(time.Second))
+	v.pendingMove.start(model.CommandMigrate, model.MoveDefault, v.n().now.Add(time.Second))
 	v.reviewPendingMove()
 	require.Empty(t, v.n().answered)
 	v.n().now = v.n().now.Add(time.Second)

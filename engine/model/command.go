@@ -2,71 +2,71 @@ package model
 
 import "time"
 
-// OrderKind is what an operator can ask for.
-type OrderKind uint8
+// CommandKind is what an operator can ask for.
+type CommandKind uint8
 
 // The operator's orders. Any member takes any of them, but for OrderDeclareDead: what only a certain host can do is passed on to it.
 const (
-	// OrderCreate puts VM under protection: Level, Node (first primary), Homes. Without Homes they are chosen
+	// CommandCreate puts VM under protection: Level, Node (first primary), Homes. Without Homes they are chosen
 	// by the policies, Node too if it is NoNode. Data, if there is some, becomes the VM's document Number in the same step.
-	OrderCreate OrderKind = iota + 1
-	// OrderDeclareDead makes the member that it is given to decide alone in place of Node, which the
+	CommandCreate CommandKind = iota + 1
+	// CommandDeclareDead makes the member that it is given to decide alone in place of Node, which the
 	// operator knows to be dead. For pools of two hosts without a witness.
-	OrderDeclareDead
-	// OrderForceStart starts VM on Node from its copy, whether it is in sync or not.
-	OrderForceStart
-	// OrderJoin makes Node a host of the pool, or its witness (Witness). OrderLeave makes a host give up its copies and
+	CommandDeclareDead
+	// CommandForceStart starts VM on Node from its copy, whether it is in sync or not.
+	CommandForceStart
+	// CommandJoin makes Node a host of the pool, or its witness (Witness). OrderLeave makes a host give up its copies and
 	// then leave; a witness leaves at once.
-	OrderJoin
-	OrderLeave
-	// OrderReplaceHome moves the second copy of VM from Node to the host in Homes. A VM that has failed over and has one
+	CommandJoin
+	CommandLeave
+	// CommandReplaceHome moves the second copy of VM from Node to the host in Homes. A VM that has failed over and has one
 	// home gets a second one that way; Node is then that home, or NoNode.
-	OrderReplaceHome
-	// OrderLevel gives VM the protection Level from now on.
-	OrderLevel
-	// OrderMigrate moves VM to its other home (Node, or NoNode for whichever that is), in the way that Move says.
-	OrderMigrate
-	// OrderMaintain puts Node into maintenance: its VMs move away if they can, and stay away. OrderResume ends that.
-	OrderMaintain
-	OrderResume
-	// OrderClear puts every component that was taken out of service back, and forgets the faults counted. With ComponentVM, it
+	CommandReplaceHome
+	// CommandLevel gives VM the protection Level from now on.
+	CommandLevel
+	// CommandMigrate moves VM to its other home (Node, or NoNode for whichever that is), in the way that Move says.
+	CommandMigrate
+	// CommandMaintain puts Node into maintenance: its VMs move away if they can, and stay away. OrderResume ends that.
+	CommandMaintain
+	CommandResume
+	// CommandClear puts every component that was taken out of service back, and forgets the faults counted. With ComponentVM, it
 	// does so only for VM.
-	OrderClear
-	// OrderPolicy states Policy, about the host Node or about VM. It waits for joins and statements that were ordered before
+	CommandClear
+	// CommandPolicy states Policy, about the host Node or about VM. It waits for joins and statements that were ordered before
 	// it at the same member, and creations wait for it.
-	OrderPolicy
-	// OrderHandOver lets the other home run VM, whose disk is shared storage.
-	OrderHandOver
-	// OrderAddRecovery gives VM a recovery copy on Node, with the recovery point target Target.
+	CommandPolicy
+	// CommandHandOver lets the other home run VM, whose disk is shared storage.
+	CommandHandOver
+	// CommandAddRecovery gives VM a recovery copy on Node, with the recovery point target Target.
 	// If Node has the copy, only the target changes. After a fail-over it may name another host, to which the VM is then to fail back.
 	// OrderRemoveRecovery ends it. After a fail-over, the VM then stays where it is.
-	OrderAddRecovery
-	OrderRemoveRecovery
-	// OrderFailOver starts VM from its recovery copy.
-	OrderFailOver
-	// OrderFailBack returns VM, which runs on its recovery copy, to its homes, without loss.
-	OrderFailBack
-	// OrderTestFailOver runs VM from a snapshot of its recovery copy; nothing else notices.
-	OrderTestFailOver
-	// OrderRepair states the rule Repair for a Component, of Node or VM or both.
-	OrderRepair
-	// OrderStop switches VM off: it stays off, whatever restarts, until OrderStart. Both copies are kept. It is carried out when the
+	CommandAddRecovery
+	CommandRemoveRecovery
+	// CommandFailOver starts VM from its recovery copy.
+	CommandFailOver
+	// CommandFailBack returns VM, which runs on its recovery copy, to its homes, without loss.
+	CommandFailBack
+	// CommandTestFailOver runs VM from a snapshot of its recovery copy; nothing else notices.
+	CommandTestFailOver
+	// CommandRepair states the rule Repair for a Component, of Node or VM or both.
+	CommandRepair
+	// CommandStop switches VM off: it stays off, whatever restarts, until OrderStart. Both copies are kept. It is carried out when the
 	// pool has decided that; NoticeOff says when nothing runs any more.
-	OrderStop
-	OrderStart
-	// OrderForget ends the protection of VM, which is off. Its disks stay where they are, its documents go. The number may be
+	CommandStop
+	CommandStart
+	// CommandForget ends the protection of VM, which is off. Its disks stay where they are, its documents go. The number may be
 	// used for another VM.
-	OrderForget
-	// OrderDocument writes Data as the document Number of Node, of VM, or of the pool if both are zero. Revision is the one that it
+	CommandForget
+	// CommandDocument writes Data as the document Number of Node, of VM, or of the pool if both are zero. Revision is the one that it
 	// takes the place of; 0: there is none. Without Data the document is removed.
-	OrderDocument
-	// OrderGrow gives VM, which runs on this very member or ran there last, the larger size Disk. Data becomes its
+	CommandDocument
+	// CommandGrow gives VM, which runs on this very member or ran there last, the larger size Disk. Data becomes its
 	// document Number in the same step. The runner can open both copies in that size.
-	OrderGrow
-	// OrderDiscardCopy gives up Node's copy of VM, which was kept because it has diverged. It is overwritten by a full resync.
-	OrderDiscardCopy
-	// OrderDocuments writes several documents in one step, all or none. pool.Together makes it from orders of kind OrderDocument.
-	OrderDocuments
+	CommandGrow
+	// CommandDiscardCopy gives up Node's copy of VM, which was kept because it has diverged. It is overwritten by a full resync.
+	CommandDiscardCopy
+	// CommandDocuments writes several documents in one step, all or none. pool.Together makes it from orders of kind OrderDocument.
+	CommandDocuments
 )
 
 // Move is the way in which a guest gets to its other home.
@@ -85,10 +85,10 @@ var moveNames = [...]string{MoveDefault: "default", MoveLive: "live", MoveShutdo
 
 func (m Move) String() string { return name(moveNames[:], int(m)) }
 
-// Order is an operator's request to the pool, given to any member. Each order that a member takes gets one final answer there while the
+// Command is an operator's request to the pool, given to any member. Each order that a member takes gets one final answer there while the
 // member's daemon lives: NoticeDone or NoticeRefused.
-type Order struct {
-	Kind OrderKind
+type Command struct {
+	Kind CommandKind
 	// ID is the giver's own number of the order, which every notice about it repeats. 0: nobody waits for it, and only
 	// a refusal is said.
 	ID uint64
@@ -135,13 +135,13 @@ type Order struct {
 	Data     string
 }
 
-// OrderPatience is for how long an order waits that does not say it.
-const OrderPatience = 10 * time.Second
+// CommandPatience is for how long an order waits that does not say it.
+const CommandPatience = 10 * time.Second
 
 // Patience returns for how long the order may wait.
-func (o *Order) Patience() time.Duration {
+func (o *Command) Patience() time.Duration {
 	if o.Within > 0 {
 		return o.Within
 	}
-	return OrderPatience
+	return CommandPatience
 }

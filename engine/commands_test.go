@@ -20,28 +20,28 @@ func bump(t *testing.T, n *Node) {
 // TestCodes: whatever is wrong with an order is said at once, with a code for scripts.
 func TestCodes(t *testing.T) {
 	for name, c := range map[string]struct {
-		order model.Order
-		code  model.Code
+		command model.Command
+		code    model.Code
 	}{
-		"a VM that exists":      {model.Order{Kind: model.OrderCreate, VM: 7, Node: 1, Level: model.LevelHA, Homes: model.Nodes(1, 2)}, model.CodeExists},
-		"who is no member":      {model.Order{Kind: model.OrderLeave, Node: 9}, model.CodeUnknownMember},
-		"a move of nothing":     {model.Order{Kind: model.OrderMigrate, VM: 8}, model.CodeUnknownVM},
-		"a level of nothing":    {model.Order{Kind: model.OrderLevel, VM: 8, Level: model.LevelHA}, model.CodeUnknownVM},
-		"a move of what is off": {model.Order{Kind: model.OrderMigrate, VM: 7}, model.CodeNotHere},
-		"a start of what is on": {model.Order{Kind: model.OrderForget, VM: 7}, model.CodeNotOff},
-		"no recovery copy":      {model.Order{Kind: model.OrderFailOver, VM: 7}, model.CodeRecoveryCopy},
-		"seen long ago":         {model.Order{Kind: model.OrderStop, VM: 7, Expect: 9}, model.CodeChanged},
-		"a document too late":   {model.Order{Kind: model.OrderDocument, Revision: 3, Data: "text"}, model.CodeChanged},
-		"too large a document":  {model.Order{Kind: model.OrderDocument, Data: string(make([]byte, model.MaxDocument+1))}, model.CodeInvalid},
-		"a host in maintenance": {model.Order{Kind: model.OrderCreate, VM: 9, Node: 3, Level: model.LevelHA}, model.CodeUnavailable},
-		"nothing known":         {model.Order{Kind: 99}, model.CodeInvalid},
+		"a VM that exists":      {model.Command{Kind: model.CommandCreate, VM: 7, Node: 1, Level: model.LevelHA, Homes: model.Nodes(1, 2)}, model.CodeExists},
+		"who is no member":      {model.Command{Kind: model.CommandLeave, Node: 9}, model.CodeUnknownMember},
+		"a move of nothing":     {model.Command{Kind: model.CommandMigrate, VM: 8}, model.CodeUnknownVM},
+		"a level of nothing":    {model.Command{Kind: model.CommandLevel, VM: 8, Level: model.LevelHA}, model.CodeUnknownVM},
+		"a move of what is off": {model.Command{Kind: model.CommandMigrate, VM: 7}, model.CodeNotHere},
+		"a start of what is on": {model.Command{Kind: model.CommandForget, VM: 7}, model.CodeNotOff},
+		"no recovery copy":      {model.Command{Kind: model.CommandFailOver, VM: 7}, model.CodeRecoveryCopy},
+		"seen long ago":         {model.Command{Kind: model.CommandStop, VM: 7, Expect: 9}, model.CodeChanged},
+		"a document too late":   {model.Command{Kind: model.CommandDocument, Revision: 3, Data: "text"}, model.CodeChanged},
+		"too large a document":  {model.Command{Kind: model.CommandDocument, Data: string(make([]byte, model.MaxDocument+1))}, model.CodeInvalid},
+		"a host in maintenance": {model.Command{Kind: model.CommandCreate, VM: 9, Node: 3, Level: model.LevelHA}, model.CodeUnavailable},
+		"nothing known":         {model.Command{Kind: 99}, model.CodeInvalid},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := leading(t)
 			protect(n, model.LevelHA)
 			decide(n, pool.Change{Kind: pool.KindMaintain, By: 2, Node: 3})
-			c.order.ID = 4
-			n.order(&c.order)
+			c.command.ID = 4
+			n.handleCommand(&c.command)
 			n.drain()
 			require.Equal(t, map[uint64]model.Code{4: c.code}, answers(n))
 			require.Len(t, said(n), 1)
@@ -60,7 +60,7 @@ func TestTwoCreations(t *testing.T) {
 			n := leading(t)
 			n.peers[2].incarnation, n.peers[3].incarnation = 1, 1
 			for id := range uint64(2) {
-				n.order(&model.Order{Kind: model.OrderCreate, VM: 7, Node: 1, Level: model.LevelHA, Homes: homes, ID: id + 1})
+				n.handleCommand(&model.Command{Kind: model.CommandCreate, VM: 7, Node: 1, Level: model.LevelHA, Homes: homes, ID: id + 1})
 			}
 			settle(t, n)
 			require.Equal(t, map[uint64]model.Code{1: 0, 2: model.CodeExists}, answers(n))
@@ -74,8 +74,8 @@ func TestTimeIsOver(t *testing.T) {
 	n := leading(t)
 	alone := n.log
 	n.log = testNode(t, 1).log // one that hears nobody
-	n.order(&model.Order{Kind: model.OrderMaintain, Node: 2, ID: 1})
-	n.now = n.now.Add(model.OrderPatience - time.Millisecond)
+	n.handleCommand(&model.Command{Kind: model.CommandMaintain, Node: 2, ID: 1})
+	n.now = n.now.Add(model.CommandPatience - time.Millisecond)
 	n.advanceOperations()
 	require.Empty(t, answers(n))
 	n.now = n.now.Add(time.Second)
@@ -86,7 +86,7 @@ func TestTimeIsOver(t *testing.T) {
 	for _, faster := range []bool{false, true} {
 		n.log = alone
 		n.out.Reset()
-		n.order(&model.Order{Kind: model.OrderMaintain, Node: 3, ID: 2, Within: time.Second})
+		n.handleCommand(&model.Command{Kind: model.CommandMaintain, Node: 3, ID: 2, Within: time.Second})
 		sent := n.logCommands[0].proposal
 		require.NotZero(t, sent.Kind)
 		if !faster {
@@ -124,7 +124,7 @@ func TestForcedStartOvertaken(t *testing.T) {
 			protect(n, model.LevelHA)
 			log := n.log
 			n.log = testNode(t, 1).log
-			n.order(&model.Order{Kind: model.OrderForceStart, VM: 7, Node: 1, ID: 1})
+			n.handleCommand(&model.Command{Kind: model.CommandForceStart, VM: 7, Node: 1, ID: 1})
 			require.True(t, noticed(n, model.NoticeOverride))
 			n.log = log
 			c.before(t, n)
@@ -138,7 +138,7 @@ func TestForcedStartOvertaken(t *testing.T) {
 func TestOrderGoesOn(t *testing.T) {
 	n := leading(t)
 	protect(n, model.LevelHA)
-	n.order(&model.Order{Kind: model.OrderStop, VM: 7, ID: 1})
+	n.handleCommand(&model.Command{Kind: model.CommandStop, VM: 7, ID: 1})
 	n.logCommands[0].proposal.Expect-- // as if the generation had moved
 	before := n.logCommands[0].proposal
 	n.resolveFromEntry(&before, pool.ErrStale)

@@ -11,7 +11,7 @@ import (
 
 // given is an order that a member took.
 type given struct {
-	order    model.Order
+	command  model.Command
 	by       model.NodeID
 	life     uint64 // of the member's daemon
 	at       model.Time
@@ -23,39 +23,39 @@ type given struct {
 const answerSlack = 10 * time.Second
 
 // give hands an order to a member, with a number of its own.
-func (w *World) give(m *member, o model.Order) {
+func (w *World) give(m *member, o model.Command) {
 	if !m.running() {
 		return
 	}
-	list := &w.monitor.orders
+	list := &w.monitor.commands
 	o.ID = uint64(len(*list) + 1)
-	*list = append(*list, given{order: o, by: m.id, life: m.life, at: w.now})
-	m.tell(&model.Event{Kind: model.EventOperator, Order: o})
+	*list = append(*list, given{command: o, by: m.id, life: m.life, at: w.now})
+	m.tell(&model.Event{Kind: model.EventOperator, Command: o})
 }
 
 // answers checks that an order has one answer, at the member that took it (R10).
 func (o *monitor) answers(m *member, n *model.Notice) {
-	if n.Order == 0 || n.Kind != model.NoticeDone && n.Kind != model.NoticeRefused {
+	if n.Command == 0 || n.Kind != model.NoticeDone && n.Kind != model.NoticeRefused {
 		return
 	}
-	if n.Order > uint64(len(o.orders)) {
-		o.w.violation("R10", n.VM, fmt.Sprintf("%s answers order %d, which nobody gave", m.name, n.Order))
+	if n.Command > uint64(len(o.commands)) {
+		o.w.violation("R10", n.VM, fmt.Sprintf("%s answers order %d, which nobody gave", m.name, n.Command))
 		return
 	}
-	g := &o.orders[n.Order-1]
+	g := &o.commands[n.Command-1]
 	if g.answered || g.by != m.id || g.life != m.life {
-		o.w.violation("R10", n.VM, fmt.Sprintf("%s answers order %d again: %v, %s", m.name, n.Order, n.Kind, n.Detail))
+		o.w.violation("R10", n.VM, fmt.Sprintf("%s answers order %d again: %v, %s", m.name, n.Command, n.Kind, n.Detail))
 	}
 	g.answered = true
 }
 
 // unanswered checks that no order is left without an answer while the daemon lives that took it (R10).
 func (o *monitor) unanswered() {
-	for i := range o.orders {
-		g := &o.orders[i]
-		m, due := o.w.nodes[g.by], g.at.Add(g.order.Patience()+answerSlack)
+	for i := range o.commands {
+		g := &o.commands[i]
+		m, due := o.w.nodes[g.by], g.at.Add(g.command.Patience()+answerSlack)
 		if !g.answered && m.life == g.life && m.steady(g.at) && o.w.now >= due {
-			o.w.violation("R10", g.order.VM, fmt.Sprintf("order %d, given to %s at %v, is neither carried out nor refused", i+1, m.name, time.Duration(g.at)))
+			o.w.violation("R10", g.command.VM, fmt.Sprintf("order %d, given to %s at %v, is neither carried out nor refused", i+1, m.name, time.Duration(g.at)))
 		}
 	}
 }

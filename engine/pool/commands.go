@@ -27,18 +27,18 @@ func (k Kind) Numbered() bool {
 	return false
 }
 
-// OrderNumber returns the number of the order that the command is; 0: it has none.
-func (c *Change) OrderNumber() uint64 {
-	if c.Kind.Numbered() && c.Order == 0 {
+// CommandNumber returns the number of the order that the command is; 0: it has none.
+func (c *Change) CommandNumber() uint64 {
+	if c.Kind.Numbered() && c.Command == 0 {
 		return uint64(c.Expect)
 	}
-	return c.Order
+	return c.Command
 }
 
 // Void returns a command that takes the number of an order and is refused. If the log decides it first, the log never
 // carries out the order. Every version can read it.
 func (c *Change) Void() Change {
-	return Change{Kind: KindMaintain, By: c.By, Incarnation: c.Incarnation, Expect: model.Gen(c.OrderNumber())}
+	return Change{Kind: KindMaintain, By: c.By, Incarnation: c.Incarnation, Expect: model.Gen(c.CommandNumber())}
 }
 
 // Decided reports whether the log decided an order that has a number, or a later one of its member. Then the log never
@@ -48,17 +48,17 @@ func (s *State) Decided(change *Change) bool {
 	if !found {
 		return false
 	}
-	o := &s.orders[i]
-	return cmp.Or(cmp.Compare(change.Incarnation, o.incarnation), cmp.Compare(change.OrderNumber(), o.number)) <= 0
+	o := &s.commands[i]
+	return cmp.Or(cmp.Compare(change.Incarnation, o.incarnation), cmp.Compare(change.CommandNumber(), o.number)) <= 0
 }
 
 func (s *State) findPassed(by model.NodeID) (int, bool) {
-	return slices.BinarySearchFunc(s.orders, by, func(o passed, by model.NodeID) int { return cmp.Compare(o.by, by) })
+	return slices.BinarySearchFunc(s.commands, by, func(o passed, by model.NodeID) int { return cmp.Compare(o.by, by) })
 }
 
 // pass takes down that an order is decided, also one that is refused then. Who does not belong to the pool orders nothing.
 func (s *State) pass(change *Change) error {
-	number := change.OrderNumber()
+	number := change.CommandNumber()
 	if number == 0 {
 		return nil
 	}
@@ -70,23 +70,23 @@ func (s *State) pass(change *Change) error {
 	}
 	i, found := s.findPassed(change.By)
 	if !found {
-		s.orders = slices.Insert(s.orders, i, passed{})
+		s.commands = slices.Insert(s.commands, i, passed{})
 	}
-	s.orders[i] = passed{by: change.By, incarnation: change.Incarnation, number: number}
+	s.commands[i] = passed{by: change.By, incarnation: change.Incarnation, number: number}
 	return nil
 }
 
-// sectionOrders marks the section of the snapshot with the numbers of orders.
-const sectionOrders = 3
+// sectionCommands marks the section of the snapshot with the numbers of orders.
+const sectionCommands = 3
 
-// appendOrders appends the section of the snapshot with the numbers of orders, if there were any. It is a mark, how
+// appendCommands appends the section of the snapshot with the numbers of orders, if there were any. It is a mark, how
 // many members gave orders, and each one with the life in which it gave the newest, and that one's number.
-func appendOrders(b []byte, orders []passed) []byte {
-	if len(orders) == 0 {
+func appendCommands(b []byte, commands []passed) []byte {
+	if len(commands) == 0 {
 		return b
 	}
-	b = append(protowire.AppendVarint(b, sectionOrders), byte(len(orders)))
-	for _, o := range orders {
+	b = append(protowire.AppendVarint(b, sectionCommands), byte(len(commands)))
+	for _, o := range commands {
 		for _, v := range [...]uint64{uint64(o.by), o.incarnation, o.number} {
 			b = protowire.AppendVarint(b, v)
 		}
@@ -94,8 +94,8 @@ func appendOrders(b []byte, orders []passed) []byte {
 	return b
 }
 
-// orders reads what appendOrders wrote.
-func (d *decoder) orders(s *State) {
+// commands reads what appendOrders wrote.
+func (d *decoder) commands(s *State) {
 	d.at++ // the mark
 	n, last := d.number("number of members with orders"), model.NoNode
 	if n == 0 {
@@ -107,6 +107,6 @@ func (d *decoder) orders(s *State) {
 			d.fail("order %d of member %d, after member %d, in a pool of %v", o.number, o.by, last, s.members.All())
 		}
 		last = o.by
-		s.orders = append(s.orders, o)
+		s.commands = append(s.commands, o)
 	}
 }

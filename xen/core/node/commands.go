@@ -8,28 +8,28 @@ import (
 	"holdfast/engine/model"
 )
 
-// firstOrder is the lowest ID of the orders that Submit gives the engine.
-const firstOrder = 1 << 32
+// firstCommand is the lowest ID of the orders that Submit gives the engine.
+const firstCommand = 1 << 32
 
 // Submit gives the engine an order. then is called with the final answer, NoticeDone or NoticeRefused, like a handler of effects.
-func (n *Node) Submit(order model.Order, then func(*model.Notice)) {
+func (n *Node) Submit(command model.Command, then func(*model.Notice)) {
 	n.submitted++
-	order.ID = firstOrder + n.submitted
-	n.waiting[order.ID] = then
-	n.Step(&model.Event{Kind: model.EventOperator, Order: order})
+	command.ID = firstCommand + n.submitted
+	n.waiting[command.ID] = then
+	n.Step(&model.Event{Kind: model.EventOperator, Command: command})
 }
 
 func (n *Node) answer(notice *model.Notice) {
-	if then := n.waiting[notice.Order]; then != nil && notice.Kind != model.NoticeWaits {
-		delete(n.waiting, notice.Order)
+	if then := n.waiting[notice.Command]; then != nil && notice.Kind != model.NoticeWaits {
+		delete(n.waiting, notice.Command)
 		then(new(*notice))
 	}
 }
 
 // Ask submits an order and waits for its final answer. It is not for the loop.
-func (n *Node) Ask(ctx context.Context, order model.Order) (model.Notice, error) {
+func (n *Node) Ask(ctx context.Context, command model.Command) (model.Notice, error) {
 	answer := make(chan model.Notice, 1)
-	n.Post(func() { n.Submit(order, func(notice *model.Notice) { answer <- *notice }) })
+	n.Post(func() { n.Submit(command, func(notice *model.Notice) { answer <- *notice }) })
 	select {
 	case notice := <-answer:
 		return notice, nil
@@ -44,8 +44,8 @@ func (n *Node) Ask(ctx context.Context, order model.Order) (model.Notice, error)
 var ErrConflict = errors.New("another change came first")
 
 // Commit is Ask, and turns a refusal into an error.
-func (n *Node) Commit(ctx context.Context, order model.Order) error {
-	answer, err := n.Ask(ctx, order)
+func (n *Node) Commit(ctx context.Context, command model.Command) error {
+	answer, err := n.Ask(ctx, command)
 	switch {
 	case err != nil || answer.Kind == model.NoticeDone:
 		return err
@@ -58,7 +58,7 @@ func (n *Node) Commit(ctx context.Context, order model.Order) error {
 // CatchUp returns when this member has applied all that the pool had decided, or had in its log, before the call. It needs quorum,
 // and is not for the loop.
 func (n *Node) CatchUp(ctx context.Context) error {
-	return n.Rewrite(ctx, func() (model.Order, error) {
+	return n.Rewrite(ctx, func() (model.Command, error) {
 		return n.Write(model.DocumentKey{Number: DocumentImportBarrier}, struct{}{}), nil
 	})
 }
@@ -80,14 +80,14 @@ func (n *Node) AwaitQuorum() error {
 }
 
 // Rewrite commits the order that change returns, and starts over after a conflict. change runs in the loop; Rewrite does not.
-func (n *Node) Rewrite(ctx context.Context, change func() (model.Order, error)) error {
+func (n *Node) Rewrite(ctx context.Context, change func() (model.Command, error)) error {
 	for {
-		var order model.Order
+		var command model.Command
 		var refused error
-		if err := n.Do(func() { order, refused = change() }); err != nil || refused != nil {
+		if err := n.Do(func() { command, refused = change() }); err != nil || refused != nil {
 			return errors.Join(err, refused)
 		}
-		if err := n.Commit(ctx, order); !errors.Is(err, ErrConflict) {
+		if err := n.Commit(ctx, command); !errors.Is(err, ErrConflict) {
 			return err
 		}
 	}

@@ -10,10 +10,10 @@ import (
 	"holdfast/engine/model"
 )
 
-// ordersHold checks that an order was refused as decided exactly if it was, or a later one of its member, and that it is now.
-func ordersHold(t *rapid.T, s *State, decided bool, change *Change, result Result) {
+// commandsHold checks that an order was refused as decided exactly if it was, or a later one of its member, and that it is now.
+func commandsHold(t *rapid.T, s *State, decided bool, change *Change, result Result) {
 	require.Equal(t, decided, errors.Is(result.Refused, ErrOvertaken))
-	if change.OrderNumber() != 0 {
+	if change.CommandNumber() != 0 {
 		require.Equal(t, s.Members().All().Has(change.By), s.Decided(change), "what left is forgotten")
 	}
 }
@@ -54,12 +54,12 @@ func TestOrdersDecodeErrors(t *testing.T) {
 	require.NoError(t, s.Apply(1, Change{Kind: KindMaintain, By: 1, Node: 2}).Refused)
 	before := s.Snapshot()
 	for want, section := range map[string][]byte{
-		"an empty list of orders":             {sectionOrders, 0},
-		"order 0 of member 1":                 {sectionOrders, 1, 1, 1, 0},
-		"order 1 of member 9, after member 0": {sectionOrders, 1, 9, 1, 1},
-		"order 1 of member 1, after member 2": {sectionOrders, 2, 2, 1, 1, 1, 1, 1},
-		"order: unexpected EOF":               {sectionOrders, 1, 1, 1},
-		"2 bytes follow the end":              {sectionOrders, 1, 1, 1, 1, 0, 0},
+		"an empty list of orders":             {sectionCommands, 0},
+		"order 0 of member 1":                 {sectionCommands, 1, 1, 1, 0},
+		"order 1 of member 9, after member 0": {sectionCommands, 1, 9, 1, 1},
+		"order 1 of member 1, after member 2": {sectionCommands, 2, 2, 1, 1, 1, 1, 1},
+		"order: unexpected EOF":               {sectionCommands, 1, 1, 1},
+		"2 bytes follow the end":              {sectionCommands, 1, 1, 1, 1, 0, 0},
 	} {
 		_, err := Restore(append(append([]byte{}, before...), section...))
 		require.ErrorIs(t, err, ErrSnapshot)
