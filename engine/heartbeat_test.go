@@ -114,12 +114,12 @@ func TestWritesLeaveACutLinkBeforeItIsDown(t *testing.T) {
 	})
 	r.create(model.LevelHA, 1, false)
 	r.run(time.Minute)
-	for life := range uint64(2) {
+	for incarnation := range uint64(2) {
 		for _, id := range []model.NodeID{1, 2} {
 			r.members[id].cutLinks = [model.NumLinks]bool{model.LinkA1: true, model.LinkA2: true}
 		}
 		began := r.now
-		r.step(1, &model.Event{Kind: model.EventRequest, VM: 1, IO: model.IO{ID: 1 + life, Op: model.OpWrite, Count: 1}})
+		r.step(1, &model.Event{Kind: model.EventRequest, VM: 1, IO: model.IO{ID: 1 + incarnation, Op: model.OpWrite, Count: 1}})
 		r.until(model.EffectComplete)
 		require.Less(t, r.now.Sub(began), patience/5)
 		require.Equal(t, model.Nodes(1, 2), r.members[1].node.Pool().VM(1).InSync)

@@ -13,14 +13,14 @@ type host struct{ *Node }
 
 func (h host) Now() model.Time     { return h.now }
 func (h host) Out() *model.Effects { return &h.out }
-func (h host) Life() uint64        { return h.incarnation }
+func (h host) Incarnation() uint64 { return h.incarnation }
 func (h host) Token() uint64       { return h.token() }
 func (h host) Session() uint64     { return h.nextSession() }
 
 func (h host) Peer(id model.NodeID) vm.Peer {
 	p := &h.peers[id]
 	nic := p.nic && !h.avoidRoutes.Has(id)
-	return vm.Peer{Life: p.incarnation, Silent: p.suspected, Since: p.since, NIC: nic, Member: p.id != model.NoNode, NoTunnel: h.noTunnel.Has(id)}
+	return vm.Peer{Incarnation: p.incarnation, Silent: p.suspected, Since: p.since, NIC: nic, Member: p.id != model.NoNode, NoTunnel: h.noTunnel.Has(id)}
 }
 
 func (h host) Vouched(id model.NodeID) bool    { return h.vouched(id) }

@@ -31,9 +31,9 @@ func TestOvertakenHeartbeat(t *testing.T) {
 	n.now = n.graceUntil.Add(time.Second)
 	p := &n.peers[2]
 	pace := uint32(1)
-	beat := func(life uint64, seq model.Seq, link model.Link, heard uint8) {
+	beat := func(incarnation uint64, seq model.Seq, link model.Link, heard uint8) {
 		n.receive(&model.Event{Kind: model.EventMessage, Link: link, Message: model.Message{
-			Kind: model.MsgHeartbeat, From: 2, To: 1, Incarnation: life, Seq: seq, Links: heard, Count: pace}})
+			Kind: model.MsgHeartbeat, From: 2, To: 1, Incarnation: incarnation, Seq: seq, Links: heard, Count: pace}})
 	}
 	const both, second = 1<<model.LinkA1 | 1<<model.LinkA2, 1 << model.LinkA2
 	beat(5, 8, model.LinkA1, both)
@@ -73,7 +73,7 @@ func TestMemberBeforeThePreviousReleaseIsRefused(t *testing.T) {
 	sight := heartbeat(5, model.OldestProtocol-1)
 	require.False(t, sight.Heard)
 	require.Equal(t, model.OldestProtocol-1, sight.Protocol)
-	require.False(t, n.inLife(&n.peers[2], 5), "a message that another member passes on")
+	require.False(t, n.inIncarnation(&n.peers[2], 5), "a message that another member passes on")
 	require.Zero(t, n.peers[2].incarnation)
 
 	heartbeat(6, model.OldestProtocol)

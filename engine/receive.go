@@ -11,7 +11,7 @@ func (n *Node) receive(ev *model.Event) {
 	if p.id != model.NoNode && m.Incarnation >= p.incarnation && m.Version != 0 {
 		p.protocol = m.Version
 	}
-	if !n.inLife(p, m.Incarnation) {
+	if !n.inIncarnation(p, m.Incarnation) {
 		return
 	}
 	switch m.Kind {
@@ -38,17 +38,17 @@ func carriesDiskData(kind model.MessageKind) bool {
 	return kind == model.MsgWrite || kind == model.MsgCopy || kind == model.MsgShipWrite || kind == model.MsgShipExtent
 }
 
-// inLife notes in which life a member is; false: it is nobody we know, it is refused, or the life is over.
-func (n *Node) inLife(p *peer, life uint64) bool {
-	if p.id == model.NoNode || p.outdated() || life < p.incarnation {
+// inIncarnation notes in which life a member is; false: it is nobody we know, it is refused, or the life is over.
+func (n *Node) inIncarnation(p *peer, incarnation uint64) bool {
+	if p.id == model.NoNode || p.outdated() || incarnation < p.incarnation {
 		return false
 	}
-	if life > p.incarnation {
+	if incarnation > p.incarnation {
 		if p.incarnation != 0 {
 			n.log.Suspect(n.now, p.id) // what it led or promised in its earlier life is over
 			n.logBusy = true
 		}
-		p.incarnation, p.beat, p.eager, p.leaving = life, 0, eagerBeats, false
+		p.incarnation, p.beat, p.eager, p.leaving = incarnation, 0, eagerBeats, false
 		p.settled, p.silent = 0, false
 		for l := range p.links {
 			p.links[l].number = 0
@@ -65,7 +65,7 @@ func (p *peer) outdated() bool { return p.protocol < model.OldestProtocol }
 // receiveControl takes a message of the control log, perhaps one that the sender passes on.
 func (n *Node) receiveControl(m *model.Message) {
 	if author := m.Subject; author != model.NoNode && author != n.cfg.ID &&
-		!n.inLife(&n.peers[author&model.MaxNode], m.ID) {
+		!n.inIncarnation(&n.peers[author&model.MaxNode], m.ID) {
 		return
 	}
 	n.drain() // one message between two drains, so that what it answers to is settled

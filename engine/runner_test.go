@@ -46,12 +46,12 @@ func testConfig(id model.NodeID, hosts, witnesses model.NodeSet) engine.Config {
 // runner is the smallest runner that lets a pool work: it performs effects at once, or after a
 // fixed delay where they take time, and keeps messages in a list. There is no data and no guest.
 type runner struct {
-	t       require.TestingT
-	now     model.Time
-	members []*testMember // by NodeID; [0] is nil
-	queue   []due
-	count   uint64
-	life    uint64
+	t           require.TestingT
+	now         model.Time
+	members     []*testMember // by NodeID; [0] is nil
+	queue       []due
+	count       uint64
+	incarnation uint64
 
 	onSend func(*model.Message) // sees every message; nil: nothing
 
@@ -67,24 +67,24 @@ type runner struct {
 
 // due is an event that will happen.
 type due struct {
-	at     model.Time
-	number uint64
-	to     model.NodeID
-	life   uint64
-	ev     model.Event
+	at          model.Time
+	number      uint64
+	to          model.NodeID
+	incarnation uint64
+	ev          model.Event
 }
 
 // testMember is a host or the witness with what survives a crash of its daemon.
 type testMember struct {
-	node      *engine.Node // nil: the daemon is down
-	life      uint64
-	wakeAt    model.Time
-	records   []model.Record
-	instances map[model.VMID]model.Gen
-	marks     map[model.VMID]model.Bitmap
-	made      map[model.VMID]model.Gen // the generation for which its copy was made
-	broken    map[model.VMID]bool      // its disk fails
-	lost      map[model.VMID]bool      // its disk lost what it had called durable
+	node        *engine.Node // nil: the daemon is down
+	incarnation uint64
+	wakeAt      model.Time
+	records     []model.Record
+	instances   map[model.VMID]model.Gen
+	marks       map[model.VMID]model.Bitmap
+	made        map[model.VMID]model.Gen // the generation for which its copy was made
+	broken      map[model.VMID]bool      // its disk fails
+	lost        map[model.VMID]bool      // its disk lost what it had called durable
 
 	watchdog watchdog
 
@@ -133,9 +133,9 @@ func (r *runner) start(id model.NodeID) {
 	}
 	node, err := engine.New(config, m.records)
 	require.NoError(r.t, err)
-	r.life++
-	m.node, m.life, m.wakeAt = node, r.life, model.Never
-	r.step(id, &model.Event{Kind: model.EventStart, ID: m.life})
+	r.incarnation++
+	m.node, m.incarnation, m.wakeAt = node, r.incarnation, model.Never
+	r.step(id, &model.Event{Kind: model.EventStart, ID: m.incarnation})
 	for vm := model.VMID(1); vm < 20; vm++ {
 		if gen, runs := m.instances[vm]; runs {
 			r.step(id, &model.Event{Kind: model.EventInstance, VM: vm, Gen: gen})
@@ -153,7 +153,7 @@ func (r *runner) create(level model.Level, node model.NodeID, shared bool) {
 // kill ends the daemon. With the power go the instances.
 func (r *runner) kill(id model.NodeID, power bool) {
 	m := r.members[id]
-	m.node, m.wakeAt, m.life = nil, model.Never, 0
+	m.node, m.wakeAt, m.incarnation = nil, model.Never, 0
 	if power {
 		clear(m.instances)
 		m.watchdog = watchdog{}
@@ -175,7 +175,7 @@ func (r *runner) step(id model.NodeID, ev *model.Event) {
 // later lets an event happen to the present life of a member.
 func (r *runner) later(id model.NodeID, d time.Duration, ev model.Event) {
 	r.count++
-	r.queue = append(r.queue, due{at: r.now.Add(d), number: r.count, to: id, life: r.members[id].life, ev: ev})
+	r.queue = append(r.queue, due{at: r.now.Add(d), number: r.count, to: id, incarnation: r.members[id].incarnation, ev: ev})
 }
 
 // until lets time pass until an effect of the kind.
@@ -210,7 +210,7 @@ func (r *runner) run(d time.Duration) {
 		i := r.first()
 		q := r.queue[i]
 		r.queue = slices.Delete(r.queue, i, i+1)
-		if q.life == 0 || q.life == r.members[q.to].life || q.ev.Kind == model.EventMessage {
+		if q.incarnation == 0 || q.incarnation == r.members[q.to].incarnation || q.ev.Kind == model.EventMessage {
 			r.step(q.to, &q.ev)
 		}
 	}

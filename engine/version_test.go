@@ -63,7 +63,7 @@ func answers(effects []model.Effect) (n int) {
 func TestMessagePassedOnFromAnEarlierLifeIsDropped(t *testing.T) {
 	r := protectedPool(t, nil)
 	late := passedOn(t, r)
-	require.Equal(t, r.members[2].life, late.ID, "it carries its author's life")
+	require.Equal(t, r.members[2].incarnation, late.ID, "it carries its author's life")
 	r.kill(2, false)
 	r.start(2)
 	r.members[1].cut[2], r.members[2].cut[1] = false, false
@@ -75,7 +75,7 @@ func TestMessagePassedOnFromAnEarlierLifeIsDropped(t *testing.T) {
 	vote.Data = voteRequest(t, 2, 1, 1_000)
 	arrives := model.Event{Kind: model.EventMessage, Link: model.LinkManagement, Message: vote}
 	require.Zero(t, answers(r.members[1].node.Step(r.now, &arrives)))
-	arrives.Message.ID = r.members[2].life
+	arrives.Message.ID = r.members[2].incarnation
 	require.NotZero(t, answers(r.members[1].node.Step(r.now, &arrives)))
 }
 
@@ -179,7 +179,7 @@ func recorded(t *testing.T, path string) map[int][]model.Record {
 func startedFrom(t *testing.T, file string) *runner {
 	records := recorded(t, filepath.Join("testdata", file))
 	require.Len(t, records, 3)
-	r := &runner{t: t, life: 1000, members: make([]*testMember, 4), hosts: model.Nodes(1, 2), witnesses: model.Nodes(3)}
+	r := &runner{t: t, incarnation: 1000, members: make([]*testMember, 4), hosts: model.Nodes(1, 2), witnesses: model.Nodes(3)}
 	for id := 1; id <= 3; id++ {
 		r.members[id] = newTestMember()
 		r.members[id].records = records[id]

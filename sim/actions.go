@@ -14,7 +14,7 @@ func (w *World) PowerOff(id model.NodeID, loss disk.Loss) {
 		return
 	}
 	m.die()
-	m.powered, m.frozen, m.hostLife = false, false, w.nextLife()
+	m.powered, m.frozen, m.hostIncarnation = false, false, w.nextIncarnation()
 	m.disturb()
 	m.lostPower = w.now
 	m.watchdog.stopAll()
@@ -32,7 +32,7 @@ func (w *World) PowerOff(id model.NodeID, loss disk.Loss) {
 func (w *World) PowerOn(id model.NodeID, oldDisk bool) {
 	m := w.nodes[id]
 	if m.powered || m.spare {
-		m.returns = m.hostLife // it counts if the member is just shutting down
+		m.returns = m.hostIncarnation // it counts if the member is just shutting down
 		return
 	}
 	if oldDisk && m.saved != nil {
@@ -54,20 +54,20 @@ func (w *World) ShutDown(id model.NodeID) {
 	if !m.alive() {
 		return
 	}
-	life := m.hostLife
+	incarnation := m.hostIncarnation
 	m.returns = 0
 	w.At(w.now, func() { m.tell(&model.Event{Kind: model.EventLeaving, Flags: model.FlagOn}) })
 	w.At(w.now.Add(farewell), func() {
-		if m.hostLife == life {
+		if m.hostIncarnation == incarnation {
 			m.die()
 		}
 	})
 	w.At(w.now.Add(shutDownTime), func() {
-		if m.hostLife != life {
+		if m.hostIncarnation != incarnation {
 			return
 		}
 		w.PowerOff(id, disk.KeepAll)
-		if m.returns == life {
+		if m.returns == incarnation {
 			w.PowerOn(id, false)
 		}
 	})

@@ -85,7 +85,7 @@ func (m *member) arm() {
 		return // it is armed again when the clock goes on
 	}
 	ev := m.w.add(at, classTimer, m.id, evWake)
-	ev.life, ev.id, ev.vm = m.life, m.wakeID, 0
+	ev.incarnation, ev.id, ev.vm = m.incarnation, m.wakeID, 0
 }
 
 // ClockJump lets the source of a member's clock jump.

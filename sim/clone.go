@@ -60,8 +60,8 @@ func (w *World) Clone(id model.NodeID) (stop func()) {
 	}
 	c := &clone{of: m, machine: newMachine(fmt.Sprintf("%s-clone-%d", m.name, len(w.clones)+1)), node: node}
 	w.clones = append(w.clones, c)
-	life := m.life + 1
-	w.At(w.now, func() { c.step(&model.Event{Kind: model.EventStart, ID: life}) })
+	incarnation := m.incarnation + 1
+	w.At(w.now, func() { c.step(&model.Event{Kind: model.EventStart, ID: incarnation}) })
 	return func() { c.node = nil }
 }
 

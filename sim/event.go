@@ -52,22 +52,22 @@ const (
 
 // event is one entry of the queue. Which fields count depends on kind.
 type event struct {
-	kind   eventKind
-	node   model.NodeID
-	link   model.Link
-	flags  model.Flags
-	vm     model.VMID
-	client uint32
-	life   uint64 // of the daemon, host, instance or disk that it is for; others drop it
-	id     uint64
-	gen    model.Gen
-	epoch  model.Epoch
-	io     model.IO
-	op     diskOp
-	parts  model.Parts
-	att    *attachment
-	msg    model.Message
-	pkt    guest.Packet
+	kind        eventKind
+	node        model.NodeID
+	link        model.Link
+	flags       model.Flags
+	vm          model.VMID
+	client      uint32
+	incarnation uint64 // of the daemon, host, instance or disk that it is for; others drop it
+	id          uint64
+	gen         model.Gen
+	epoch       model.Epoch
+	io          model.IO
+	op          diskOp
+	parts       model.Parts
+	att         *attachment
+	msg         model.Message
+	pkt         guest.Packet
 }
 
 // attachment is bulk data that travels with a message or waits for one. It is

@@ -90,7 +90,7 @@ func (p *place) hang(on bool) {
 // probeLater lets the hypervisor's watchdog find out, after its time, whether the guest responds.
 func (p *place) probeLater() {
 	ev := p.w.after(probeTime, classDevice, p.m.id, evProbe)
-	ev.vm, ev.life = p.vm.id, p.inst.life
+	ev.vm, ev.incarnation = p.vm.id, p.inst.incarnation
 }
 
 // probe tells the engine whether the guest responds.
@@ -100,7 +100,7 @@ func (p *place) probe() {
 	}
 	if p.m.frozen { // the watchdog goes on when the host does
 		ev := p.w.after(10*time.Millisecond, classDevice, p.m.id, evProbe)
-		ev.vm, ev.life = p.vm.id, p.inst.life
+		ev.vm, ev.incarnation = p.vm.id, p.inst.incarnation
 		return
 	}
 	ev := model.Event{Kind: model.EventResponding, VM: p.vm.id, Gen: p.inst.gen}

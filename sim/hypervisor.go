@@ -37,7 +37,7 @@ func (p *place) launch(e *model.Effect) {
 		return
 	}
 	p.inst.booting, p.inst.gen, p.inst.present = true, e.Gen, true
-	p.inst.voided = p.m.life
+	p.inst.voided = p.m.incarnation
 	p.pending.Replay()
 	if e.Kind == model.EffectActivate {
 		p.inst.fed = true
@@ -91,7 +91,7 @@ func (p *place) launched(flags model.Flags, gen model.Gen, epoch model.Epoch) {
 	}
 	if p.m.frozen { // the toolstack goes on when the host does
 		ev := p.w.after(10*time.Millisecond, classDevice, p.m.id, evLaunched)
-		ev.vm, ev.life, ev.gen, ev.epoch, ev.flags = p.vm.id, p.inst.life, gen, epoch, flags
+		ev.vm, ev.incarnation, ev.gen, ev.epoch, ev.flags = p.vm.id, p.inst.incarnation, gen, epoch, flags
 		return
 	}
 	if p.createFails() {
@@ -103,7 +103,7 @@ func (p *place) launched(flags model.Flags, gen model.Gen, epoch model.Epoch) {
 	}
 	machine, err := guest.NewMachine(p.vm.guest)
 	if err == nil && flags.Has(model.FlagCheckpoint) {
-		err = machine.LoadImage(p.image, p.w.nextLife())
+		err = machine.LoadImage(p.image, p.w.nextIncarnation())
 	}
 	if err != nil {
 		p.w.violation("R3", p.vm.id, p.m.name+" activates what it does not hold: "+err.Error())
@@ -111,11 +111,11 @@ func (p *place) launched(flags model.Flags, gen model.Gen, epoch model.Epoch) {
 	}
 	p.inst.machine, p.inst.since = machine, p.m.time()
 	p.w.monitor.runsAgain(p)
-	life := p.inst.life
-	if p.tellMovable(); p.inst.life == life {
+	incarnation := p.inst.incarnation
+	if p.tellMovable(); p.inst.incarnation == incarnation {
 		p.m.tell(&model.Event{Kind: model.EventStarted, VM: p.vm.id, Gen: gen})
 	}
-	if p.inst.life != life { // a fault struck at a stage that the engine reached just now
+	if p.inst.incarnation != incarnation { // a fault struck at a stage that the engine reached just now
 		return
 	}
 	if flags.Has(model.FlagCheckpoint) {
@@ -161,7 +161,7 @@ func (p *place) lastWord() {
 // sayLater lets this life of the daemon hear something of an instance of the generation gen.
 func (p *place) sayLater(kind model.EventKind, gen model.Gen, after time.Duration, flags model.Flags) {
 	ev := p.w.after(after, classDevice, p.m.id, evGuest)
-	ev.vm, ev.life, ev.id, ev.gen, ev.io, ev.flags = p.vm.id, p.m.life, uint64(kind), gen, model.IO{}, flags
+	ev.vm, ev.incarnation, ev.id, ev.gen, ev.io, ev.flags = p.vm.id, p.m.incarnation, uint64(kind), gen, model.IO{}, flags
 }
 
 // createFails reports whether a creation that ends now fails, and what it leaves behind.
@@ -190,7 +190,7 @@ func (p *place) bootLater() {
 func (p *place) boot() {
 	if p.m.frozen || p.inst.suspended {
 		ev := p.w.after(10*time.Millisecond, classDevice, p.m.id, evBoot)
-		ev.vm, ev.life = p.vm.id, p.inst.life
+		ev.vm, ev.incarnation = p.vm.id, p.inst.incarnation
 		return
 	}
 	p.inst.booting = false
@@ -200,7 +200,7 @@ func (p *place) boot() {
 		p.inst.turned = p.w.now
 		p.probeLater()
 	}
-	p.inst.machine.Boot(p.w.nextLife(), &p.w.guestOut)
+	p.inst.machine.Boot(p.w.nextIncarnation(), &p.w.guestOut)
 	p.w.tape.boots[p.vm.id]++
 	p.takeOut()
 	p.w.tape.instance(p)
@@ -224,7 +224,7 @@ func (p *place) crashGuest() {
 func (p *place) adopt(e *model.Effect) {
 	p.inst.gen, p.inst.final = e.Gen, false
 	if e.Flags.Has(model.FlagOn) {
-		p.inst.voided = p.m.life
+		p.inst.voided = p.m.incarnation
 		p.dropUnseen()
 		p.pending.Replay()
 		p.w.stage(StageAdopted, p)
@@ -268,7 +268,7 @@ func (p *place) quiet(flags model.Flags, gen model.Gen, epoch model.Epoch) {
 			again = 10 * time.Millisecond
 		}
 		ev := w.after(again, classDevice, p.m.id, evQuiet)
-		ev.vm, ev.life, ev.gen, ev.epoch, ev.flags, ev.id = p.vm.id, p.inst.life, gen, epoch, flags, 0
+		ev.vm, ev.incarnation, ev.gen, ev.epoch, ev.flags, ev.id = p.vm.id, p.inst.incarnation, gen, epoch, flags, 0
 		return
 	case waits:
 		p.inst.capturing, p.inst.final = false, false
@@ -284,7 +284,7 @@ func (p *place) quiet(flags model.Flags, gen model.Gen, epoch model.Epoch) {
 	staged := p.staged.add(w, epoch, overlaps)
 	p.inst.machine.SetTime(p.guestTime())
 	p.inst.machine.Capture(full, &staged.ck)
-	staged.state, staged.copy, staged.at = p.inst.life, p.copy.number, w.now
+	staged.state, staged.copy, staged.at = p.inst.incarnation, p.copy.number, w.now
 	p.stageBulk(staged)
 	w.monitor.captured(p, epoch, full)
 	d := suspendTime + time.Duration(staged.pages())*pageTime
@@ -315,7 +315,7 @@ func (p *place) captured(flags model.Flags, gen model.Gen, epoch model.Epoch) {
 	}
 	if p.m.frozen {
 		ev := p.w.after(10*time.Millisecond, classDevice, p.m.id, evResume)
-		ev.vm, ev.life, ev.gen, ev.epoch, ev.flags = p.vm.id, p.inst.life, gen, epoch, flags
+		ev.vm, ev.incarnation, ev.gen, ev.epoch, ev.flags = p.vm.id, p.inst.incarnation, gen, epoch, flags
 		return
 	}
 	p.inst.capturing = false
@@ -324,7 +324,7 @@ func (p *place) captured(flags model.Flags, gen model.Gen, epoch model.Epoch) {
 	}
 	staged := p.staged.get(epoch)
 	if p.m.node == nil || staged == nil {
-		if p.m.node != nil && p.inst.voided == p.m.life && !p.inst.final {
+		if p.m.node != nil && p.inst.voided == p.m.incarnation && !p.inst.final {
 			p.inst.suspended = false // another life has adopted it, and waits for no state of it
 			p.deliverWaiting()
 		}
@@ -334,9 +334,9 @@ func (p *place) captured(flags model.Flags, gen model.Gen, epoch model.Epoch) {
 	if p.offersOverlap(staged) {
 		offer = model.FlagOn
 	}
-	life := p.inst.life
+	incarnation := p.inst.incarnation
 	p.w.stage(StageCaptured, p)
-	if p.inst.life != life {
+	if p.inst.incarnation != incarnation {
 		return
 	}
 	if !p.inst.final {
@@ -345,11 +345,11 @@ func (p *place) captured(flags model.Flags, gen model.Gen, epoch model.Epoch) {
 		p.deliverWaiting()
 		p.w.stage(StageEpoch, p)
 	}
-	if p.inst.life != life {
+	if p.inst.incarnation != incarnation {
 		return
 	}
 	ev := p.w.add(p.w.now, classDevice, p.m.id, evCaptured) // as on a real host, the guest is ahead of the engine
-	ev.vm, ev.life, ev.gen, ev.epoch, ev.id, ev.flags = p.vm.id, life, gen, epoch, uint64(pages), offer
+	ev.vm, ev.incarnation, ev.gen, ev.epoch, ev.id, ev.flags = p.vm.id, incarnation, gen, epoch, uint64(pages), offer
 }
 
 // sayCaptured tells the engine of a checkpoint, and then of what the guest has asked for since.

@@ -13,7 +13,7 @@ func (p *place) labour(d time.Duration, kind eventKind) *event {
 		step = min(d, labourStep)
 	}
 	ev := p.w.after(step*time.Duration(p.m.slow), classDevice, p.m.id, kind)
-	ev.vm, ev.life, ev.id = p.vm.id, p.inst.life, uint64(d-step)
+	ev.vm, ev.incarnation, ev.id = p.vm.id, p.inst.incarnation, uint64(d-step)
 	return ev
 }
 

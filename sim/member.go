@@ -27,14 +27,14 @@ type member struct {
 	spare    bool // not in the pool yet
 	overrode bool // it was told to decide alone
 
-	powered   bool
-	frozen    bool
-	stopped   bool // the daemon, by a signal
-	hostLife  uint64
-	returns   uint64     // the life of the host that began to shut down, and was given power again meanwhile
-	lostPower model.Time // when it last did; -1: never
-	disturbed model.Time // when something last changed how it runs or what its clock shows (for checks)
-	slow      int        // factor of its CPU
+	powered         bool
+	frozen          bool
+	stopped         bool // the daemon, by a signal
+	hostIncarnation uint64
+	returns         uint64     // the life of the host that began to shut down, and was given power again meanwhile
+	lostPower       model.Time // when it last did; -1: never
+	disturbed       model.Time // when something last changed how it runs or what its clock shows (for checks)
+	slow            int        // factor of its CPU
 
 	nic bool // guest network
 	cut bool // guest network, upstream
@@ -52,12 +52,12 @@ type member struct {
 	machine    *runner.Machine // the same in every boot: real ones outlast the window of runner.Identity, simulated ones need not
 	identities []identity      // by NodeID: which machine this life of the daemon takes for each member
 
-	node   *engine.Node // nil: the daemon is down
-	life   uint64       // of the daemon; those of two members may be the same
-	began  model.Time   // when that life did
-	wakeID uint64       // the newest EffectWake
-	old    bool         // its daemon stands for the previous release
-	wakeAt model.Time   // what it asked for, on the member's clock
+	node        *engine.Node // nil: the daemon is down
+	incarnation uint64       // of the daemon; those of two members may be the same
+	began       model.Time   // when that life did
+	wakeID      uint64       // the newest EffectWake
+	old         bool         // its daemon stands for the previous release
+	wakeAt      model.Time   // what it asked for, on the member's clock
 
 	queue   runner.Queue  // of this life's effects
 	system  disk.Health   // of the system disk
@@ -84,9 +84,9 @@ func (m *member) alive() bool { return m.powered && !m.frozen }
 // running reports whether the daemon handles events.
 func (m *member) running() bool { return m.node != nil && m.alive() && !m.stopped }
 
-func (w *World) nextLife() uint64 {
-	w.lives++
-	return w.lives
+func (w *World) nextIncarnation() uint64 {
+	w.incarnations++
+	return w.incarnations
 }
 
 func (w *World) powerUp(m *member) {
@@ -94,7 +94,7 @@ func (w *World) powerUp(m *member) {
 		return
 	}
 	m.powered, m.frozen, m.stopped, m.slow = true, false, false, 1
-	m.hostLife = w.nextLife()
+	m.hostIncarnation = w.nextIncarnation()
 	delay := daemonStart
 	if w.now > 0 {
 		delay += hostBoot
@@ -105,22 +105,22 @@ func (w *World) powerUp(m *member) {
 
 func (w *World) startDaemon(m *member, delay time.Duration) {
 	e := w.after(delay, classDevice, m.id, evDaemon)
-	e.life, e.vm = m.hostLife, 0
+	e.incarnation, e.vm = m.hostIncarnation, 0
 }
 
 // device handles what a member's own hardware and kernel report.
 func (m *member) device(e *event) {
 	switch e.kind {
 	case evDaemon:
-		if e.life == m.hostLife && m.powered && m.node == nil {
+		if e.incarnation == m.hostIncarnation && m.powered && m.node == nil {
 			m.begin()
 		}
 	case evWake:
-		if e.life == m.life && e.id == m.wakeID {
+		if e.incarnation == m.incarnation && e.id == m.wakeID {
 			m.give(&model.Event{Kind: model.EventWake}, nil)
 		}
 	case evPersisted:
-		if e.life == m.life && m.node != nil {
+		if e.incarnation == m.incarnation && m.node != nil {
 			if !m.endSync() {
 				return
 			}
@@ -129,13 +129,13 @@ func (m *member) device(e *event) {
 			}
 		}
 	case evWatchdog:
-		m.watchdogEnds(int(e.id), e.life)
+		m.watchdogEnds(int(e.id), e.incarnation)
 	case evGuest:
-		if e.life == m.life {
+		if e.incarnation == m.incarnation {
 			m.tell(&model.Event{Kind: model.EventKind(e.id), VM: e.vm, Gen: e.gen, Flags: e.flags, IO: e.io})
 		}
 	case evWithdrawn:
-		if e.life == m.life {
+		if e.incarnation == m.incarnation {
 			m.tell(&model.Event{Kind: model.EventWithdrawn, VM: e.vm, ID: e.id})
 		}
 	}
@@ -157,13 +157,13 @@ func (m *member) begin() {
 		w.violation("crash", 0, fmt.Sprintf("the daemon of %s cannot start: %v", m.name, err))
 		return
 	}
-	m.node, m.life, m.began, m.wakeAt = node, m.life+1, w.now, model.Never
+	m.node, m.incarnation, m.began, m.wakeAt = node, m.incarnation+1, w.now, model.Never
 	m.identities = make([]identity, len(w.nodes))
 	m.disturb()
 	m.queue.Reset()
 	m.synced, m.stuck, m.inbox, m.boxes = false, false, m.inbox[:0], m.boxes[:0]
 	w.tape.host(w, m)
-	first := model.Event{Kind: model.EventStart, ID: m.life}
+	first := model.Event{Kind: model.EventStart, ID: m.incarnation}
 	if m.wasReset {
 		m.wasReset, first.Flags = false, model.FlagError
 	}
@@ -224,7 +224,7 @@ func (m *member) die() {
 		return
 	}
 	m.w.monitor.undo(m)
-	m.node, m.life = nil, m.life+1
+	m.node, m.incarnation = nil, m.incarnation+1
 	m.disturb()
 	m.stopped = false
 	m.queue.Reset()
@@ -274,9 +274,9 @@ func (m *member) give(ev *model.Event, att *attachment) {
 		m.receiveTickets(&ev.Message)
 	}
 	m.w.drop(att)
-	life := m.life
+	incarnation := m.incarnation
 	list := m.node.Step(m.time(), ev)
-	if m.life != life {
+	if m.incarnation != incarnation {
 		return
 	}
 	m.w.monitor.stepped(m, list)
@@ -308,7 +308,7 @@ func (m *member) persisted() {
 // performOne performs one effect; false: the daemon did not live to see the next.
 func (m *member) performOne(e *model.Effect) bool {
 	w := m.w
-	life := m.life
+	incarnation := m.incarnation
 	if m.crashAt != 0 {
 		m.effects++
 		if w.OnEffect != nil {
@@ -348,7 +348,7 @@ func (m *member) performOne(e *model.Effect) bool {
 	default:
 		m.place(e.VM).perform(e)
 	}
-	return m.life == life && m.powered
+	return m.incarnation == incarnation && m.powered
 }
 
 // crash kills the daemon and lets it start again.

@@ -11,11 +11,11 @@ import (
 
 // given is an order that a member took.
 type given struct {
-	command  model.Command
-	by       model.NodeID
-	life     uint64 // of the member's daemon
-	at       model.Time
-	answered bool
+	command     model.Command
+	by          model.NodeID
+	incarnation uint64 // of the member's daemon
+	at          model.Time
+	answered    bool
 }
 
 // answerSlack is how much longer than an order may take its answer may take. The order may have been passed on, or
@@ -29,7 +29,7 @@ func (w *World) give(m *member, o model.Command) {
 	}
 	list := &w.monitor.commands
 	o.ID = uint64(len(*list) + 1)
-	*list = append(*list, given{command: o, by: m.id, life: m.life, at: w.now})
+	*list = append(*list, given{command: o, by: m.id, incarnation: m.incarnation, at: w.now})
 	m.tell(&model.Event{Kind: model.EventOperator, Command: o})
 }
 
@@ -43,7 +43,7 @@ func (o *monitor) answers(m *member, n *model.Notice) {
 		return
 	}
 	g := &o.commands[n.Command-1]
-	if g.answered || g.by != m.id || g.life != m.life {
+	if g.answered || g.by != m.id || g.incarnation != m.incarnation {
 		o.w.violation("R10", n.VM, fmt.Sprintf("%s answers order %d again: %v, %s", m.name, n.Command, n.Kind, n.Detail))
 	}
 	g.answered = true
@@ -54,7 +54,7 @@ func (o *monitor) unanswered() {
 	for i := range o.commands {
 		g := &o.commands[i]
 		m, due := o.w.nodes[g.by], g.at.Add(g.command.Patience()+answerSlack)
-		if !g.answered && m.life == g.life && m.steady(g.at) && o.w.now >= due {
+		if !g.answered && m.incarnation == g.incarnation && m.steady(g.at) && o.w.now >= due {
 			o.w.violation("R10", g.command.VM, fmt.Sprintf("order %d, given to %s at %v, is neither carried out nor refused", i+1, m.name, time.Duration(g.at)))
 		}
 	}

@@ -10,15 +10,15 @@ import (
 // service is what a member knows to be out of service (R9). Whether faults are counted, and when that takes a component out, scripts say: it
 // depends on who hears whom, and on clocks.
 type service struct {
-	life    uint64       // of the member's daemon
-	barred  []model.VMID // VMs whose copy here is out of service, and not the only one in sync
-	stopped []model.VMID // VMs that are out of service
+	incarnation uint64       // of the member's daemon
+	barred      []model.VMID // VMs whose copy here is out of service, and not the only one in sync
+	stopped     []model.VMID // VMs that are out of service
 }
 
 // learns takes down what a member has newly learnt to be out of service.
 func (o *monitor) learns(m *member, state *pool.State) {
 	k := &o.service[m.id]
-	k.life, k.barred, k.stopped = m.life, k.barred[:0], k.stopped[:0]
+	k.incarnation, k.barred, k.stopped = m.incarnation, k.barred[:0], k.stopped[:0]
 	for _, p := range state.Parts() {
 		switch {
 		case !p.Retired:
@@ -43,7 +43,7 @@ func (o *monitor) stepped(m *member, list []model.Effect) {
 			o.said(m, &e.Notice)
 		}
 	}
-	if k := &o.service[m.id]; k.life == m.life && len(k.barred)+len(k.stopped) > 0 {
+	if k := &o.service[m.id]; k.incarnation == m.incarnation && len(k.barred)+len(k.stopped) > 0 {
 		o.uses(m, k, list)
 	}
 }

@@ -163,7 +163,7 @@ func (w *World) arrive(e *event) {
 		w.drop(att)
 		return
 	}
-	life := m.life
+	incarnation := m.incarnation
 	switch {
 	case !m.running():
 	case ev.Message.Kind == model.MsgCheckpoint:
@@ -171,7 +171,7 @@ func (w *World) arrive(e *event) {
 	case ev.Message.Kind == model.MsgMirrorAck:
 		w.stage(StageWriteRemote, m.vms[ev.Message.VM])
 	}
-	if m.life != life {
+	if m.incarnation != incarnation {
 		w.drop(att)
 		return
 	}

@@ -27,12 +27,12 @@ func (p *place) successorsComplete() bool {
 
 // awaitSuccessors tells the engine of an old copy, and tries again to erase it.
 func (p *place) awaitSuccessors() {
-	m, life := p.m, p.m.life
+	m, incarnation := p.m, p.m.incarnation
 	p.old = true
 	p.keepCopy(model.FlagHold)
 	var retry func()
 	retry = func() {
-		if m.life != life || m.node == nil || !p.old { // the next life asks for it again
+		if m.incarnation != incarnation || m.node == nil || !p.old { // the next life asks for it again
 			return
 		}
 		switch cfg := m.node.Pool().VM(p.vm.id); {

@@ -30,11 +30,11 @@ type place struct {
 	liar     bool         // found out, and not seen to by anybody since
 
 	// Operations under way. A new ops life ends them all, except for openings.
-	opsLife uint64
-	opening opening
-	records []*attachment // intent records on their way
-	hung    []event       // those that a hanging disk does not finish
-	gone    uint64        // the ops life that ended with the host: what had left it still reaches shared storage
+	opsIncarnation uint64
+	opening        opening
+	records        []*attachment // intent records on their way
+	hung           []event       // those that a hanging disk does not finish
+	gone           uint64        // the ops life that ended with the host: what had left it still reaches shared storage
 
 	inst    instance
 	remnant bool // a creation that failed left a domain behind, which never runs
@@ -81,29 +81,29 @@ type place struct {
 
 // instance is a guest on this host.
 type instance struct {
-	present   bool
-	booting   bool   // the toolstack is at work, or the guest has not begun to run
-	fed       bool   // created from a checkpoint, which the daemon feeds
-	voided    uint64 // life of the daemon that took the instance over
-	suspended bool
-	stopBy    model.Time // when a guest that does not stand still for a capture goes on
-	capturing bool
-	final     bool        // stay suspended after the capture
-	asked     model.Flags // why it was asked to shut down, as in model.EventInstance
-	grace     grace
-	switches  bool // its live migration has got to checkpoints
-	gen       model.Gen
-	life      uint64
-	machine   *guest.Machine
-	turned    model.Time // when its guest began to hang, or went on, last
-	base      uint64     // guest time at since
-	since     model.Time // on the host's clock
-	waiting   []guest.Packet
-	unseen    []completion  // for a guest that hangs
-	capture   *model.Effect // to be begun when the one under way has ended
-	launch    *model.Effect // to be begun when the toolstack does not hang any more
-	stalled   *model.Effect // to be begun when the disk does not hang any more
-	calls     []*call       // requests that the guest waits for
+	present     bool
+	booting     bool   // the toolstack is at work, or the guest has not begun to run
+	fed         bool   // created from a checkpoint, which the daemon feeds
+	voided      uint64 // life of the daemon that took the instance over
+	suspended   bool
+	stopBy      model.Time // when a guest that does not stand still for a capture goes on
+	capturing   bool
+	final       bool        // stay suspended after the capture
+	asked       model.Flags // why it was asked to shut down, as in model.EventInstance
+	grace       grace
+	switches    bool // its live migration has got to checkpoints
+	gen         model.Gen
+	incarnation uint64
+	machine     *guest.Machine
+	turned      model.Time // when its guest began to hang, or went on, last
+	base        uint64     // guest time at since
+	since       model.Time // on the host's clock
+	waiting     []guest.Packet
+	unseen      []completion  // for a guest that hangs
+	capture     *model.Effect // to be begun when the one under way has ended
+	launch      *model.Effect // to be begun when the toolstack does not hang any more
+	stalled     *model.Effect // to be begun when the disk does not hang any more
+	calls       []*call       // requests that the guest waits for
 }
 
 // completion is the answer to a request of the guest, with what was read.
@@ -150,7 +150,7 @@ func newPlace(w *World, m *member, v *load) (*place, error) {
 	p.answers, p.extents, p.copies = extents, extents, extents
 	p.checkpoints.Release = w.drop
 	p.plug.twoMarks = w.opt.Overlap && !slices.Contains(w.opt.OneMark, m.name)
-	p.opsLife = w.nextLife()
+	p.opsIncarnation = w.nextIncarnation()
 	return p, nil
 }
 
@@ -202,7 +202,7 @@ func (p *place) endInstance() {
 	}
 	p.dropUnseen()
 	p.gate.Open()
-	p.inst = instance{life: p.w.nextLife(), calls: p.inst.calls[:0], waiting: p.inst.waiting[:0]}
+	p.inst = instance{incarnation: p.w.nextIncarnation(), calls: p.inst.calls[:0], waiting: p.inst.waiting[:0]}
 	p.plug.reset()
 	p.stopStreams()
 	p.via = model.NoNode
@@ -215,7 +215,7 @@ func (p *place) powerLoss(loss disk.Loss) {
 	p.destroy()
 	p.remnant = false
 	if p.vm.shared != nil {
-		p.gone = p.opsLife
+		p.gone = p.opsIncarnation
 		p.endOperations()
 		return // the storage has power of its own
 	}
@@ -226,7 +226,7 @@ func (p *place) powerLoss(loss disk.Loss) {
 
 // endOperations ends the disk operations that are under way; they do not happen any more.
 func (p *place) endOperations() {
-	p.opsLife = p.w.nextLife()
+	p.opsIncarnation = p.w.nextIncarnation()
 	p.records = p.records[:0]
 	kept := p.hung[:0]
 	for i := range p.hung {
@@ -248,46 +248,46 @@ func (p *place) endOpenings() {
 // under reports whether a disk operation is still under way when its event comes.
 func (p *place) under(e *event) bool {
 	if e.op.opens() {
-		return p.m.powered && e.life == p.m.life
+		return p.m.powered && e.incarnation == p.m.incarnation
 	}
-	return p.m.powered && e.life == p.opsLife
+	return p.m.powered && e.incarnation == p.opsIncarnation
 }
 
 // device handles what a host's hardware and hypervisor report about the VM.
 func (p *place) device(e *event) {
 	switch e.kind {
 	case evLaunched:
-		if e.life == p.inst.life && !p.laboursOn(e) {
+		if e.incarnation == p.inst.incarnation && !p.laboursOn(e) {
 			p.launched(e.flags, e.gen, e.epoch)
 		}
 	case evDestroyed:
-		if e.life == p.m.life {
+		if e.incarnation == p.m.incarnation {
 			p.m.tell(&model.Event{Kind: model.EventDestroyed, VM: p.vm.id, ID: e.id})
 		}
 	case evRecorded, evKept:
 		p.sayOfRecord(e)
 	case evBoot:
-		if e.life == p.inst.life && p.m.powered && !p.laboursOn(e) {
+		if e.incarnation == p.inst.incarnation && p.m.powered && !p.laboursOn(e) {
 			p.boot()
 		}
 	case evOff:
-		if e.life == p.inst.life && !p.laboursOn(e) {
+		if e.incarnation == p.inst.incarnation && !p.laboursOn(e) {
 			p.off()
 		}
 	case evProbe:
-		if e.life == p.inst.life {
+		if e.incarnation == p.inst.incarnation {
 			p.probe()
 		}
 	case evQuiet:
-		if e.life == p.inst.life && !p.laboursOn(e) {
+		if e.incarnation == p.inst.incarnation && !p.laboursOn(e) {
 			p.quiet(e.flags, e.gen, e.epoch)
 		}
 	case evResume:
-		if e.life == p.inst.life && !p.laboursOn(e) {
+		if e.incarnation == p.inst.incarnation && !p.laboursOn(e) {
 			p.captured(e.flags, e.gen, e.epoch)
 		}
 	case evCaptured:
-		if e.life == p.inst.life {
+		if e.incarnation == p.inst.incarnation {
 			p.sayCaptured(e)
 		}
 	case evPartDone:
@@ -296,7 +296,7 @@ func (p *place) device(e *event) {
 		p.partDue(e)
 	case evDisk:
 		if !p.under(e) {
-			if p.vm.shared != nil && e.life == p.gone {
+			if p.vm.shared != nil && e.incarnation == p.gone {
 				p.arriveLate(e)
 			}
 			p.w.drop(e.att)
@@ -304,11 +304,11 @@ func (p *place) device(e *event) {
 		}
 		p.diskDone(e)
 	case evSealed:
-		if e.life == p.m.life {
+		if e.incarnation == p.m.incarnation {
 			p.sealDone(e.id, e.gen, e.epoch, e.flags)
 		}
 	case evApplied:
-		if e.life == p.m.life {
+		if e.incarnation == p.m.incarnation {
 			p.sayApplied(e)
 		}
 	}
@@ -352,7 +352,7 @@ func (p *place) perform(e *model.Effect) {
 		p.plug.block()
 	case model.EffectPass:
 		p.pass()
-		p.stream.life = 0 // nobody waits for a checkpoint any more
+		p.stream.incarnation = 0 // nobody waits for a checkpoint any more
 	case model.EffectDrop:
 		p.dropOutput()
 	case model.EffectMark:

@@ -78,12 +78,12 @@ func (p *place) dropOutput() {
 
 // askOutput tells the engine, once until the next mark, that output waits.
 func (p *place) askOutput() {
-	if p.plug.asked || len(p.plug.queue) == 0 && !p.leaseInForce() || p.m.node == nil || p.inst.voided != p.m.life {
+	if p.plug.asked || len(p.plug.queue) == 0 && !p.leaseInForce() || p.m.node == nil || p.inst.voided != p.m.incarnation {
 		return
 	}
 	p.plug.asked = true
 	ev := p.w.add(p.w.now, classDevice, p.m.id, evGuest)
-	ev.vm, ev.life, ev.id = p.vm.id, p.m.life, uint64(model.EventOutput)
+	ev.vm, ev.incarnation, ev.id = p.vm.id, p.m.incarnation, uint64(model.EventOutput)
 	ev.gen, ev.flags, ev.io = 0, 0, model.IO{}
 }
 

@@ -26,7 +26,7 @@ func (p *place) off() {
 	case !p.m.powered || !p.inst.present || p.inst.machine != nil && p.inst.machine.CPU().Hung:
 	case !p.runs():
 		ev := p.w.after(10*time.Millisecond, classDevice, p.m.id, evOff)
-		ev.vm, ev.life = p.vm.id, p.inst.life
+		ev.vm, ev.incarnation = p.vm.id, p.inst.incarnation
 	default:
 		p.endGuest(model.FlagOff)
 	}
@@ -99,7 +99,7 @@ func (w *World) ForgetVM(vm model.VMID) { w.toPool(model.Command{Kind: model.Com
 func (w *World) WriteDocument(vm model.VMID) {
 	w.At(w.now, func() {
 		before := w.Wisest().Document(model.DocumentKey{VM: vm})
-		w.toPool(model.Command{Kind: model.CommandDocument, VM: vm, Revision: before.Revision, Data: strconv.FormatUint(w.nextLife(), 10)})
+		w.toPool(model.Command{Kind: model.CommandDocument, VM: vm, Revision: before.Revision, Data: strconv.FormatUint(w.nextIncarnation(), 10)})
 	})
 }
 

@@ -25,7 +25,7 @@ type precopy struct {
 // startCopy begins the first copy.
 func (p *place) startCopy(e *model.Effect) {
 	size := max(p.memory(), firstPart)
-	p.copy = precopy{session: e.Session, number: p.w.nextLife(), since: p.w.now, round: size}
+	p.copy = precopy{session: e.Session, number: p.w.nextIncarnation(), since: p.w.now, round: size}
 	p.flow(e.Node, p.m.node.StreamWay(e.Node, e.Link), e.Session, 0, size)
 }
 
@@ -37,7 +37,7 @@ func (p *place) stopCopy(session uint64) {
 }
 
 // stopStreams ends what is on its way, and forgets what the other home has.
-func (p *place) stopStreams() { p.copy, p.stream.life = precopy{}, 0 }
+func (p *place) stopStreams() { p.copy, p.stream.incarnation = precopy{}, 0 }
 
 // halfCopied says, once in each first copy, that half of the memory is there.
 func (p *place) halfCopied() bool {
@@ -83,7 +83,7 @@ func (p *place) stageBulk(att *attachment) {
 // goes first. If it is on its way already, only what lacks is sent again. A checkpoint waits for the one before it.
 func (p *place) streams(e *model.Effect) bool {
 	m, s := &e.Message, &p.stream
-	staged, flows := p.staged.get(m.Epoch), s.life != 0 && s.session == m.Session
+	staged, flows := p.staged.get(m.Epoch), s.incarnation != 0 && s.session == m.Session
 	switch {
 	case staged == nil:
 		return false

@@ -20,7 +20,7 @@ func (p *place) readRecord() *model.CopyRecord {
 	facts := runner.CopyFacts{Exists: p.record != nil}
 	switch facts.State().Next(runner.OpenRequest(isNew, cfg.InSync.Has(p.m.id))) {
 	case runner.ActionBegin:
-		origin := p.w.nextLife()
+		origin := p.w.nextIncarnation()
 		p.record = &model.CopyRecord{Origin: origin, History: []model.Branch{{Gen: cfg.Gen, ID: origin}}, Progress: model.FirstProgress}
 	case runner.ActionCreate:
 		p.record = &model.CopyRecord{Partial: true}
@@ -32,7 +32,7 @@ func (p *place) readRecord() *model.CopyRecord {
 func (p *place) storeRecord(e *model.Effect) {
 	p.record = e.Copy
 	ev := p.w.after(flushTime, classDevice, p.m.id, evRecorded)
-	ev.vm, ev.life, ev.id = p.vm.id, p.m.life, e.ID
+	ev.vm, ev.incarnation, ev.id = p.vm.id, p.m.incarnation, e.ID
 }
 
 // checkPermit checks that the gate has allowed an effect that overwrites the copy.
@@ -57,12 +57,12 @@ func (p *place) removal(e *model.Effect, incomplete bool) runner.CopyAction {
 // keepCopy has the engine told of a copy that stays in spite of an EffectErase. flags are those of EventKept.
 func (p *place) keepCopy(flags model.Flags) {
 	ev := p.w.after(openTime, classDevice, p.m.id, evKept)
-	ev.vm, ev.life, ev.flags = p.vm.id, p.m.life, flags
+	ev.vm, ev.incarnation, ev.flags = p.vm.id, p.m.incarnation, flags
 }
 
 func (p *place) sayOfRecord(e *event) {
 	switch {
-	case e.life != p.m.life:
+	case e.incarnation != p.m.incarnation:
 	case e.kind == evRecorded:
 		p.m.tell(&model.Event{Kind: model.EventRecorded, VM: p.vm.id, ID: e.id})
 	default:

@@ -156,11 +156,11 @@ func (p *place) submitRecovery(op diskOp, e *model.Effect) {
 	}
 	d += p.health.WriteDelay() + time.Duration(len(p.recovery.journal))*entryTime
 	ev := p.w.after(d+p.w.rDisk.Duration(0, d/4), classDevice, p.m.id, evDisk)
-	ev.vm, ev.life, ev.op, ev.att = p.vm.id, p.opsLife, op, nil
+	ev.vm, ev.incarnation, ev.op, ev.att = p.vm.id, p.opsIncarnation, op, nil
 	ev.id, ev.gen, ev.epoch, ev.flags = uint64(e.Gen), model.Gen(e.Seq), e.Epoch, 0
 	ev.io = model.IO{ID: e.ID}
 	if op.opens() {
-		ev.life = p.m.life
+		ev.incarnation = p.m.incarnation
 	}
 }
 

@@ -69,7 +69,7 @@ func (p *place) accept(c *call) {
 func (p *place) issue() {
 	for io, ok := p.pending.Next(); ok; io, ok = p.pending.Next() {
 		ev := p.w.add(p.w.now, classDevice, p.m.id, evGuest)
-		ev.vm, ev.life, ev.id, ev.io = p.vm.id, p.m.life, uint64(model.EventRequest), io
+		ev.vm, ev.incarnation, ev.id, ev.io = p.vm.id, p.m.incarnation, uint64(model.EventRequest), io
 		ev.gen, ev.flags = 0, 0
 		if _, piece := p.pending.Find(io.ID); io.Op == model.OpWrite && piece.Index == 0 {
 			p.w.stage(StageWriteIssued, p)

@@ -99,7 +99,7 @@ func TestStaleStreamLeavesTheTwinAlone(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w, _ := redundantWorld(t)
 			first := w.nodes[1].vms[1].copy
-			part := event{node: 2, vm: 1, life: w.nodes[2].life, msg: model.Message{From: 1, Session: first.session, Seq: model.Seq(first.number)}}
+			part := event{node: 2, vm: 1, incarnation: w.nodes[2].incarnation, msg: model.Message{From: 1, Session: first.session, Seq: model.Seq(first.number)}}
 			change(&part.msg)
 			w.partArrives(&part)
 			requireFailover(t, w)

@@ -40,7 +40,7 @@ func (p *place) seal(e *model.Effect) {
 		p.w.monitor.sealing(p, e.Session, e.Epoch, e.Seq)
 	}
 	ev := p.w.after(d, classDevice, p.m.id, evSealed)
-	ev.vm, ev.life, ev.gen, ev.epoch, ev.flags, ev.id = p.vm.id, p.m.life, model.Gen(e.Seq), e.Epoch, e.Flags, e.Session
+	ev.vm, ev.incarnation, ev.gen, ev.epoch, ev.flags, ev.id = p.vm.id, p.m.incarnation, model.Gen(e.Seq), e.Epoch, e.Flags, e.Session
 }
 
 func (p *place) sealDone(session uint64, last model.Gen, epoch model.Epoch, flags model.Flags) {
@@ -50,7 +50,7 @@ func (p *place) sealDone(session uint64, last model.Gen, epoch model.Epoch, flag
 	durable := flags.Has(model.FlagDurable)
 	if p.health.Hang && (durable || len(p.landing) > 0) { // it is waited for
 		ev := p.w.after(10*time.Millisecond, classDevice, p.m.id, evSealed)
-		ev.vm, ev.life, ev.gen, ev.epoch, ev.flags, ev.id = p.vm.id, p.m.life, last, epoch, flags, session
+		ev.vm, ev.incarnation, ev.gen, ev.epoch, ev.flags, ev.id = p.vm.id, p.m.incarnation, last, epoch, flags, session
 		return
 	}
 	if p.gaps.Check(model.Seq(last)) != nil || !p.land() || durable && !p.health.Flush() {
@@ -67,9 +67,9 @@ func (p *place) sealDone(session uint64, last model.Gen, epoch model.Epoch, flag
 	}
 	p.sealed = epoch
 	p.gaps.Sealed()
-	life := p.m.life
+	incarnation := p.m.incarnation
 	p.w.stage(StageSealed, p)
-	if p.m.life != life || p.m.node == nil {
+	if p.m.incarnation != incarnation || p.m.node == nil {
 		return
 	}
 	p.m.tell(&model.Event{Kind: model.EventSealed, VM: p.vm.id, Epoch: epoch, ID: session})
@@ -97,7 +97,7 @@ func (p *place) apply(e *model.Effect) {
 	}
 	p.held = kept
 	ev := p.w.add(p.w.now, classDevice, p.m.id, evApplied)
-	ev.vm, ev.life, ev.id, ev.epoch, ev.flags = p.vm.id, p.m.life, e.Session, e.Epoch, 0
+	ev.vm, ev.incarnation, ev.id, ev.epoch, ev.flags = p.vm.id, p.m.incarnation, e.Session, e.Epoch, 0
 	if !p.land() && !p.health.Hang {
 		ev.flags = model.FlagError
 	}
@@ -113,7 +113,7 @@ func (p *place) sayApplied(e *event) {
 	switch {
 	case p.health.Hang && len(p.landing) > 0:
 		ev := p.w.after(10*time.Millisecond, classDevice, p.m.id, evApplied)
-		ev.vm, ev.life, ev.id, ev.epoch, ev.flags = p.vm.id, p.m.life, e.id, e.epoch, e.flags
+		ev.vm, ev.incarnation, ev.id, ev.epoch, ev.flags = p.vm.id, p.m.incarnation, e.id, e.epoch, e.flags
 		return
 	case !p.land():
 		flags = model.FlagError

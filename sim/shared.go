@@ -13,7 +13,7 @@ const destroyTime = 30 * time.Millisecond
 func (p *place) sayDestroyed(id uint64) {
 	p.endOperations()
 	ev := p.w.after(destroyTime, classDevice, p.m.id, evDestroyed)
-	ev.vm, ev.life, ev.id = p.vm.id, p.m.life, id
+	ev.vm, ev.incarnation, ev.id = p.vm.id, p.m.incarnation, id
 }
 
 // arriveLate lets a write that had left a host before it lost power or was reset reach the shared storage.

@@ -145,10 +145,10 @@ func (p *place) clearMarks(data []byte) {
 // submit puts a disk operation on its way.
 func (p *place) submit(op diskOp, d time.Duration, e *model.Effect, att *attachment) *event {
 	ev := p.w.after(d+p.w.rDisk.Duration(0, d/4), classDevice, p.m.id, evDisk)
-	ev.vm, ev.life, ev.op, ev.io, ev.att = p.vm.id, p.opsLife, op, e.IO, att
+	ev.vm, ev.incarnation, ev.op, ev.io, ev.att = p.vm.id, p.opsIncarnation, op, e.IO, att
 	ev.id, ev.gen, ev.epoch, ev.flags = e.ID, model.Gen(e.Seq), model.Epoch(e.Count), 0
 	if op.opens() {
-		ev.life = p.m.life
+		ev.incarnation = p.m.incarnation
 	}
 	return ev
 }
@@ -161,7 +161,7 @@ func (p *place) diskDone(e *event) {
 	}
 	op, id, io, att, parts := e.op, e.id, e.io, e.att, e.parts
 	number, extent := uint64(e.gen), uint32(e.epoch)
-	life := p.m.life
+	incarnation := p.m.incarnation
 	switch op {
 	case opOpen:
 		p.opening.tell(p, id, p.opened)
@@ -169,7 +169,7 @@ func (p *place) diskDone(e *event) {
 		p.intentDone(id, att)
 	case opGuest:
 		ok := p.guestOp(&io, id, att)
-		if io.Op == model.OpWrite && ok && life == p.m.life {
+		if io.Op == model.OpWrite && ok && incarnation == p.m.incarnation {
 			p.w.stage(StageWriteLocal, p)
 		}
 		p.report(id, ok)
@@ -341,7 +341,7 @@ func (p *place) resumeDisk() {
 	for i := range hung {
 		ev := p.w.after(readTime, classDevice, p.m.id, evDisk)
 		h := &hung[i]
-		ev.vm, ev.life, ev.op, ev.io, ev.att = h.vm, h.life, h.op, h.io, h.att
+		ev.vm, ev.incarnation, ev.op, ev.io, ev.att = h.vm, h.incarnation, h.op, h.io, h.att
 		ev.id, ev.gen, ev.epoch, ev.flags, ev.parts = h.id, h.gen, h.epoch, h.flags, h.parts
 	}
 }

@@ -20,17 +20,17 @@ const (
 // numbered parts, each of which is confirmed there. What is not confirmed in time is sent again, by the other availability
 // link, and nothing else is.
 type stream struct {
-	life    uint64 // of this stream; 0: there is none
-	to      model.NodeID
-	partner uint64 // life of the daemon there: the next one has nothing of it
-	link    model.Link
-	session uint64
-	epoch   model.Epoch  // the checkpoint that it belongs to; 0: the first copy
-	left    int64        // bytes that were not sent yet
-	next    uint64       // number of the next part
-	ahead   []part       // sent and not confirmed
-	message model.Effect // announces the checkpoint when all of it is there
-	behind  model.Effect // sends the next checkpoint after that; Kind 0: none waits
+	incarnation uint64 // of this stream; 0: there is none
+	to          model.NodeID
+	partner     uint64 // life of the daemon there: the next one has nothing of it
+	link        model.Link
+	session     uint64
+	epoch       model.Epoch  // the checkpoint that it belongs to; 0: the first copy
+	left        int64        // bytes that were not sent yet
+	next        uint64       // number of the next part
+	ahead       []part       // sent and not confirmed
+	message     model.Effect // announces the checkpoint when all of it is there
+	behind      model.Effect // sends the next checkpoint after that; Kind 0: none waits
 }
 
 type part struct {
@@ -42,7 +42,7 @@ type part struct {
 // flow begins a stream of so many bytes in place of the one before.
 func (p *place) flow(to model.NodeID, link model.Link, session uint64, epoch model.Epoch, size int64) {
 	p.stream = stream{
-		life: p.w.nextLife(), to: to, partner: p.w.nodes[to].life, link: link,
+		incarnation: p.w.nextIncarnation(), to: to, partner: p.w.nodes[to].incarnation, link: link,
 		session: session, epoch: epoch, left: size, ahead: p.stream.ahead[:0],
 	}
 	p.pump()
@@ -73,14 +73,14 @@ func (p *place) sendPart(part *part) {
 	if !w.loses(wi) {
 		if at, room := w.cross(wi, s.link, s.to, int(part.size), true); room {
 			e := w.add(at, classArrival, s.to, evPart)
-			e.vm, e.client, e.link, e.life, e.id = p.vm.id, 0, s.link, s.partner, part.number
-			e.msg = model.Message{From: p.m.id, ID: s.life, Session: s.session, Seq: model.Seq(p.copy.number)}
+			e.vm, e.client, e.link, e.incarnation, e.id = p.vm.id, 0, s.link, s.partner, part.number
+			e.msg = model.Message{From: p.m.id, ID: s.incarnation, Session: s.session, Seq: model.Seq(p.copy.number)}
 		}
 	}
 	// Like TCP the sender has learnt how long a confirmation takes.
 	due := max(w.now, wi.busyUntil).Add(partPatience + 2*(wi.Delay+wi.Jitter))
 	e := w.add(due, classTimer, p.m.id, evPartDue)
-	e.vm, e.client, e.life, e.id = p.vm.id, 0, s.life, part.number
+	e.vm, e.client, e.incarnation, e.id = p.vm.id, 0, s.incarnation, part.number
 }
 
 // partDue sends a part again that was not confirmed.
@@ -114,14 +114,14 @@ func other(link model.Link) model.Link {
 
 // partLater lets what a daemon that stands still has to do with a part come again.
 func (p *place) partLater(e *event) {
-	kind, life, id := e.kind, e.life, e.id
+	kind, incarnation, id := e.kind, e.incarnation, e.id
 	n := p.w.after(10*time.Millisecond, classTimer, p.m.id, kind)
-	n.vm, n.client, n.life, n.id = p.vm.id, 0, life, id
+	n.vm, n.client, n.incarnation, n.id = p.vm.id, 0, incarnation, id
 }
 
 // find returns the place of a part in ahead, or -1.
 func (s *stream) find(e *event) int {
-	if e.life != s.life {
+	if e.incarnation != s.incarnation {
 		return -1
 	}
 	return slices.IndexFunc(s.ahead, func(o part) bool { return o.number == e.id })
@@ -131,20 +131,20 @@ func (s *stream) find(e *event) int {
 func (w *World) partArrives(e *event) {
 	m := w.nodes[e.node]
 	from, wi := e.msg.From, &w.links[e.node][e.msg.From][e.link]
-	if !m.running() || m.life != e.life || !m.admitStream(e.vm, from, runner.StreamID{Session: e.msg.Session, Copy: uint64(e.msg.Seq)}) || w.loses(wi) {
+	if !m.running() || m.incarnation != e.incarnation || !m.admitStream(e.vm, from, runner.StreamID{Session: e.msg.Session, Copy: uint64(e.msg.Seq)}) || w.loses(wi) {
 		return
 	}
-	vm, life, number := e.vm, e.msg.ID, e.id
+	vm, incarnation, number := e.vm, e.msg.ID, e.id
 	at, _ := w.cross(wi, e.link, from, messageBytes, false)
 	n := w.add(at, classArrival, from, evPartDone)
-	n.vm, n.client, n.life, n.id = vm, 0, life, number
+	n.vm, n.client, n.incarnation, n.id = vm, 0, incarnation, number
 }
 
 // sendStaleStream has a wire that repeats things deliver the beginning of an earlier copy, right behind a checkpoint of the
 // present one. Nobody waits for its confirmation.
 func (w *World) sendStaleStream(wi *wire, link model.Link, checkpoint *model.Message, earlier uint64) {
 	e := w.add(max(w.now, wi.lastArrival), classArrival, checkpoint.To, evPart)
-	e.vm, e.client, e.link, e.life, e.id = checkpoint.VM, 0, link, w.nodes[checkpoint.To].life, 0
+	e.vm, e.client, e.link, e.incarnation, e.id = checkpoint.VM, 0, link, w.nodes[checkpoint.To].incarnation, 0
 	e.msg = model.Message{From: checkpoint.From, Session: checkpoint.Session, Seq: model.Seq(earlier)}
 }
 
@@ -191,18 +191,18 @@ func (p *place) partDone(e *event) {
 		return
 	}
 	s.ahead = slices.Delete(s.ahead, i, i+1)
-	life := s.life
+	incarnation := s.incarnation
 	p.m.tell(&model.Event{Kind: model.EventProgress, VM: p.vm.id, ID: s.session, Epoch: s.epoch})
-	if s.life != life {
+	if s.incarnation != incarnation {
 		return // the engine gave it up
 	}
-	if s.epoch == 0 && p.halfCopied() && s.life != life {
+	if s.epoch == 0 && p.halfCopied() && s.incarnation != incarnation {
 		return // a fault struck just now
 	}
 	if p.pump(); len(s.ahead) > 0 {
 		return
 	}
-	s.life = 0
+	s.incarnation = 0
 	if s.epoch == 0 {
 		p.endRound()
 		return
@@ -210,9 +210,9 @@ func (p *place) partDone(e *event) {
 	if staged := p.staged.get(s.epoch); staged != nil {
 		staged.bulk = 0
 	}
-	message, behind, daemon := s.message, s.behind, p.m.life
+	message, behind, daemon := s.message, s.behind, p.m.incarnation
 	p.m.send(&message)
-	if behind.Kind != 0 && p.m.life == daemon {
+	if behind.Kind != 0 && p.m.incarnation == daemon {
 		p.m.send(&behind)
 	}
 }

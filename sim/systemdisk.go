@@ -54,7 +54,7 @@ func (m *member) syncTime() time.Duration { return m.w.opt.SyncTime + m.system.S
 // sync begins to make durable what the store holds.
 func (m *member) sync() {
 	ev := m.w.after(m.syncTime(), classDevice, m.id, evPersisted)
-	ev.life, ev.vm = m.life, 0
+	ev.incarnation, ev.vm = m.incarnation, 0
 }
 
 // keeps reports whether the system disk takes what a daemon writes when it begins.

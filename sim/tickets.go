@@ -68,7 +68,7 @@ func (w *World) sendDatagram(kind eventKind, from, to model.NodeID, question *ev
 func (p *place) issueTickets() (data []byte) {
 	p.tickets.issued = nil
 	for range ticketBatch {
-		ticket := p.w.nextLife()
+		ticket := p.w.nextIncarnation()
 		p.tickets.issued = append(p.tickets.issued, ticket)
 		data = binary.LittleEndian.AppendUint64(data, ticket)
 	}
@@ -91,7 +91,7 @@ func (m *member) receiveTickets(msg *model.Message) {
 func (p *place) withdrawTickets(id uint64) {
 	p.tickets.issued = nil
 	e := p.w.add(p.w.now, classDevice, p.m.id, evWithdrawn)
-	e.vm, e.life, e.id = p.vm.id, p.m.life, id
+	e.vm, e.incarnation, e.id = p.vm.id, p.m.incarnation, id
 }
 
 // questionArrives is the secondary's kernel.

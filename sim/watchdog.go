@@ -44,10 +44,10 @@ func (m *member) performWatchdog(e *model.Effect) {
 // armWatchdog lets timer i end when the watchdog's clock says so.
 func (m *member) armWatchdog(i int) {
 	s := &m.watchdog.slots[i]
-	s.number = m.w.nextLife()
+	s.number = m.w.nextIncarnation()
 	after := time.Duration(int64(s.left) / 1000 * 1_000_000 / (1_000_000 + m.watchdog.drift) * 1000)
 	ev := m.w.after(max(after, 0), classDevice, m.id, evWatchdog)
-	ev.id, ev.life, ev.vm = uint64(i), s.number, 0
+	ev.id, ev.incarnation, ev.vm = uint64(i), s.number, 0
 }
 
 // watchdogEnds resets the host, unless the timer was stopped or started again. The host loses its memory, and gets

@@ -23,11 +23,11 @@ type World struct {
 
 	rNet, rDisk, rHyper *random.Stream
 
-	clones  []*clone
-	actions []func()
-	spare   []*attachment
-	lives   uint64       // numbers for lives of daemons, hosts, instances
-	led     model.NodeID // what Leader returned last
+	clones       []*clone
+	actions      []func()
+	spare        []*attachment
+	incarnations uint64       // numbers for lives of daemons, hosts, instances
+	led          model.NodeID // what Leader returned last
 
 	monitor  monitor
 	sabotage Sabotage
@@ -215,7 +215,7 @@ func (w *World) VM(name string) model.VMID {
 func (w *World) add(at model.Time, class uint8, node model.NodeID, kind eventKind) *event {
 	w.bounds.added(w, at, kind)
 	e := w.q.Add(queue.Order{At: at, Class: class, Node: node})
-	e.kind, e.node, e.life, e.id, e.att = kind, node, 0, 0, nil
+	e.kind, e.node, e.incarnation, e.id, e.att = kind, node, 0, 0, nil
 	return e
 }
 

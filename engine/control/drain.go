@@ -141,7 +141,7 @@ func (l *Log) send(out *model.Effects, messages []*pb.Message) {
 func (l *Log) pass(out *model.Effects) {
 	for i, r := range l.relays {
 		m := out.Send(model.MsgControl, r.to, 0)
-		m.Subject, m.ID, m.Data = r.author, r.life, r.data
+		m.Subject, m.ID, m.Data = r.author, r.incarnation, r.data
 		l.relays[i] = relay{}
 	}
 	l.relays = l.relays[:0]

@@ -77,9 +77,9 @@ type role struct {
 
 // relay is a message that goes through this member.
 type relay struct {
-	to, author model.NodeID
-	life       uint64 // of the author, when it wrote the message
-	data       []byte
+	to, author  model.NodeID
+	incarnation uint64 // of the author, when it wrote the message
+	data        []byte
 }
 
 // Limits of what raft sends and keeps. Commands are tens of bytes, so these

@@ -105,7 +105,7 @@ func (s *Source) Ack(now model.Time, m *model.Message, out *model.Effects) {
 	if s.foreign(m) || !s.running() || m.Seq > s.sent {
 		return
 	}
-	if m.ID != s.life || m.Flags.Has(model.FlagError) {
+	if m.ID != s.incarnation || m.Flags.Has(model.FlagError) {
 		s.Close(out) // what was not durable is gone
 		return
 	}

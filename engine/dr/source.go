@@ -8,18 +8,18 @@ import (
 
 // Source ships the writes of a VM that runs here. See NewSource.
 type Source struct {
-	vm      model.VMID
-	cfg     Config
-	target  model.NodeID
-	gen     model.Gen
-	history model.Gen
-	era     uint64
-	state   State
-	stream  uint64
-	met     bool   // a target has answered before: point is the newest that there can be of this source
-	life    uint64 // of the target: the opening of the copy that answered; 0: not known
-	token   uint64
-	ids     uint64
+	vm          model.VMID
+	cfg         Config
+	target      model.NodeID
+	gen         model.Gen
+	history     model.Gen
+	era         uint64
+	state       State
+	stream      uint64
+	met         bool   // a target has answered before: point is the newest that there can be of this source
+	incarnation uint64 // of the target: the opening of the copy that answered; 0: not known
+	token       uint64
+	ids         uint64
 
 	writes   []underway
 	queue    journal
@@ -191,7 +191,7 @@ func (s *Source) Close(out *model.Effects) {
 		out.Add(model.EffectShipDrop, s.vm).ID = s.queue.at(0).id
 		s.queue.dropOldest()
 	}
-	s.state, s.life, s.reading, s.pointOut = Closed, 0, 0, false
+	s.state, s.incarnation, s.reading, s.pointOut = Closed, 0, 0, false
 	s.last, s.sent, s.received, s.sealedSeq, s.committed, s.pointSeq = 0, 0, 0, 0, 0, 0
 	for i := range s.ends {
 		s.ends[i].seq = 0
@@ -211,7 +211,7 @@ func (s *Source) Answer(now model.Time, m *model.Message, out *model.Effects) {
 	if s.opens == 1 {
 		s.rtt = now.Sub(s.openSent)
 	}
-	s.state, s.life, s.rto = Copying, m.ID, max(s.cfg.Resend, 2*s.rtt)
+	s.state, s.incarnation, s.rto = Copying, m.ID, max(s.cfg.Resend, 2*s.rtt)
 	strange := s.met && (m.Epoch < s.sealed || m.Epoch > s.point) // another source has made it, or it lost one
 	s.met, s.point, s.sealed = true, m.Epoch, m.Epoch
 	if m.Gen != s.history || strange {

@@ -18,19 +18,19 @@ const (
 
 // Target keeps the recovery copy on this host. See NewTarget.
 type Target struct {
-	vm      model.VMID
-	cfg     Config
-	life    uint64 // number of this opening of the copy
-	source  model.NodeID
-	gen     model.Gen // of the source, at first of the one that made the newest durable point
-	maker   model.Gen // of the source that made the newest durable point
-	stream  uint64
-	history model.Gen // of the copy
-	follows model.Gen // history of the stream
-	phase   targetPhase
-	failed  bool
-	frozen  bool // nothing moves: the copy is about to become the VM's disk
-	doubted bool // the copy may have gone back to an earlier point
+	vm          model.VMID
+	cfg         Config
+	incarnation uint64 // number of this opening of the copy
+	source      model.NodeID
+	gen         model.Gen // of the source, at first of the one that made the newest durable point
+	maker       model.Gen // of the source that made the newest durable point
+	stream      uint64
+	history     model.Gen // of the copy
+	follows     model.Gen // history of the stream
+	phase       targetPhase
+	failed      bool
+	frozen      bool // nothing moves: the copy is about to become the VM's disk
+	doubted     bool // the copy may have gone back to an earlier point
 
 	slots    [MaxWindow]model.Message // arrived, not in the journal; Seq 0: empty
 	received model.Seq
@@ -48,8 +48,8 @@ type Target struct {
 //
 // life is the number of this opening of the copy. Each opening needs another one, also within one life of the node. By
 // it the source learns that the copy lost what was shipped and not yet durable (D4).
-func NewTarget(now model.Time, vm model.VMID, cfg Config, life uint64, history, gen model.Gen, point model.Epoch) *Target {
-	return &Target{vm: vm, cfg: cfg, life: life, history: history, gen: gen, maker: gen, point: point, pointAt: now}
+func NewTarget(now model.Time, vm model.VMID, cfg Config, incarnation uint64, history, gen model.Gen, point model.Epoch) *Target {
+	return &Target{vm: vm, cfg: cfg, incarnation: incarnation, history: history, gen: gen, maker: gen, point: point, pointAt: now}
 }
 
 // Maker returns the generation of the source that made the newest durable point.
@@ -101,7 +101,7 @@ func (t *Target) Open(m *model.Message, out *model.Effects) {
 
 func (t *Target) answer(kind model.MessageKind, out *model.Effects) *model.Message {
 	a := out.Send(kind, t.source, t.vm)
-	a.Session, a.ID, a.Seq, a.Epoch = t.stream, t.life, t.received, t.point
+	a.Session, a.ID, a.Seq, a.Epoch = t.stream, t.incarnation, t.received, t.point
 	if t.failed {
 		a.Flags |= model.FlagError
 	}
@@ -119,7 +119,7 @@ func (t *Target) ignores(m *model.Message, out *model.Effects) bool {
 	}
 	if m.Gen > t.gen || m.Session > t.stream {
 		a := out.Send(model.MsgShipAck, m.From, t.vm)
-		a.Session, a.ID, a.Epoch, a.Flags = m.Session, t.life, t.point, model.FlagError
+		a.Session, a.ID, a.Epoch, a.Flags = m.Session, t.incarnation, t.point, model.FlagError
 	}
 	return true
 }

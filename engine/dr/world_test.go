@@ -54,11 +54,11 @@ type packet struct {
 type world struct {
 	noMemory bool // the runner cannot keep the data of writes
 
-	t                      require.TestingT
-	ft                     bool
-	now                    model.Time
-	gen                    model.Gen
-	lives, streams, tokens uint64
+	t                             require.TestingT
+	ft                            bool
+	now                           model.Time
+	gen                           model.Gen
+	incarnations, streams, tokens uint64
 
 	disk   content   // of the truth
 	states []content // after each completed write, or other change of the truth
@@ -130,8 +130,8 @@ func (w *world) open() {
 // openTarget begins a life of the target.
 func (w *world) openTarget() {
 	w.recover()
-	w.lives++
-	w.tgt = NewTarget(w.now, vmID, testConfig, w.lives, w.history, w.maker, w.point)
+	w.incarnations++
+	w.tgt = NewTarget(w.now, vmID, testConfig, w.incarnations, w.history, w.maker, w.point)
 	w.arrived, w.stored = map[model.Seq]packet{}, 0
 }
 

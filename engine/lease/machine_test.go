@@ -60,7 +60,7 @@ func (w *world) happen(draw func(n int) int) {
 		h.destroyed()
 	case 16:
 		if !h.frozen && draw(3) == 0 {
-			h.newLife()
+			h.newIncarnation()
 		}
 	case 17:
 		h.away = !h.away

@@ -34,11 +34,11 @@ const (
 
 // entry is a proposal, and what the log holds if it fits. Those that do not fit are not kept.
 type entry struct {
-	kind   kind
-	by     int
-	life   int
-	expect model.Gen
-	round  uint64
+	kind        kind
+	by          int
+	incarnation int
+	expect      model.Gen
+	round       uint64
 }
 
 // view is the VM's configuration as somebody knows it.
@@ -75,11 +75,11 @@ func (v *view) apply(e entry) bool {
 
 // host is a machine with its daemon.
 type host struct {
-	w      *world
-	id     int
-	life   int
-	frozen bool
-	cut    bool // from the log
+	w           *world
+	id          int
+	incarnation int
+	frozen      bool
+	cut         bool // from the log
 
 	osDrift, hwDrift int64 // millionths
 	clockAt          model.Time
@@ -118,9 +118,9 @@ func (h *host) clock() model.Time {
 	return h.clockAt.Add(scaled(h.w.now-h.clockSet, h.osDrift))
 }
 
-// newLife is a daemon without memory. What the hardware does goes on.
-func (h *host) newLife() {
-	h.life++
+// newIncarnation is a daemon without memory. What the hardware does goes on.
+func (h *host) newIncarnation() {
+	h.incarnation++
 	h.holder, h.claim, h.suspects, h.away = NewHolder(h.w.cfg), Claim{}, false, false
 	h.launched = 0
 }
@@ -133,7 +133,7 @@ func (h *host) reset() {
 	}
 	h.instance, h.dying, h.frozen = false, false, false
 	h.deadline, h.timers = [3]time.Duration{}, Timers{}
-	h.newLife()
+	h.newIncarnation()
 }
 
 // advance lets true time pass; timers end at their instant.
@@ -175,7 +175,7 @@ func (h *host) learn() bool {
 	e := h.w.log[h.known]
 	h.known++
 	h.view.apply(e)
-	if e.kind == renew && e.by == h.id && e.life == h.life && (!h.instance || h.view.primary == h.id && h.gen == h.view.gen) {
+	if e.kind == renew && e.by == h.id && e.incarnation == h.incarnation && (!h.instance || h.view.primary == h.id && h.gen == h.view.gen) {
 		h.holder.Granted(e.round, &h.out)
 	}
 	h.perform()
@@ -204,7 +204,7 @@ func (h *host) step() {
 		}
 	case h.instance:
 		h.dying = h.dying || h.away
-	case h.view.cause == start && h.view.by.by == h.id && h.view.by.life == h.life && h.launched != h.view.gen:
+	case h.view.cause == start && h.view.by.by == h.id && h.view.by.incarnation == h.incarnation && h.launched != h.view.gen:
 		if h.holder.Valid() {
 			h.launch()
 		}
@@ -238,7 +238,7 @@ func (h *host) destroyed() {
 
 // propose puts a proposal on its way, once.
 func (h *host) propose(e entry) {
-	e.by, e.life, e.expect = h.id, h.life, h.view.gen
+	e.by, e.incarnation, e.expect = h.id, h.incarnation, h.view.gen
 	if e.kind == renew {
 		e.expect = 0
 	}

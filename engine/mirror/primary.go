@@ -17,12 +17,12 @@ type Primary struct {
 	unrecorded                bool // it was said that the last copy takes no records
 	savesProgress             bool // see SaveProgress
 
-	session   uint64
-	connected bool   // the replica has answered in this session
-	life      uint64 // of the node that the session is opened with
-	refused   bool   // that node will not follow the session
-	openedAt  model.Time
-	lastSeq   model.Seq
+	session     uint64
+	connected   bool   // the replica has answered in this session
+	incarnation uint64 // of the node that the session is opened with
+	refused     bool   // that node will not follow the session
+	openedAt    model.Time
+	lastSeq     model.Seq
 
 	hold    bool
 	epoch   model.Epoch

@@ -161,8 +161,8 @@ func (p *Primary) Synced() (copyIsLocal, ok bool) {
 // Open begins a session with the replica, to bring it up to date. If the replica is itself in sync, the session only
 // goes on with it after contact was lost. session must be new. life is the life of the replica's node that is meant,
 // and no other.
-func (p *Primary) Open(now model.Time, session, life uint64, out *model.Effects) {
-	p.session, p.life, p.connected, p.refused, p.openedAt = session, life, false, false, now
+func (p *Primary) Open(now model.Time, session, incarnation uint64, out *model.Effects) {
+	p.session, p.incarnation, p.connected, p.refused, p.openedAt = session, incarnation, false, false, now
 	p.disks.change(0)
 	p.openEpoch.seq, p.openEpoch.stamp = 0, 0
 	p.remoteFailed = p.remoteState == InSync
@@ -176,7 +176,7 @@ func (p *Primary) Open(now model.Time, session, life uint64, out *model.Effects)
 
 func (p *Primary) sendOpen(now model.Time, out *model.Effects) {
 	m := out.Send(model.MsgResync, p.partner, p.vm)
-	m.Gen, m.Session, m.ID = p.gen, p.session, p.life
+	m.Gen, m.Session, m.ID = p.gen, p.session, p.incarnation
 	p.resync.sendAt = now.Add(p.cfg.Resend)
 	p.wakeBy(p.resync.sendAt)
 }

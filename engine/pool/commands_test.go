@@ -23,9 +23,9 @@ func commandsHold(t *rapid.T, s *State, decided bool, change *Change, result Res
 func TestOrderOnce(t *testing.T) {
 	s := New(three)
 	index := uint64(0)
-	maintain := func(by model.NodeID, life, number uint64, over bool) error {
+	maintain := func(by model.NodeID, incarnation, number uint64, over bool) error {
 		index++
-		return s.Apply(index, Change{Kind: KindMaintain, By: by, Incarnation: life, Node: 2, Override: over, Expect: model.Gen(number)}).Refused
+		return s.Apply(index, Change{Kind: KindMaintain, By: by, Incarnation: incarnation, Node: 2, Override: over, Expect: model.Gen(number)}).Refused
 	}
 	require.NoError(t, maintain(1, 7, 3, false))
 	require.ErrorIs(t, maintain(1, 7, 4, false), ErrMaintenance)

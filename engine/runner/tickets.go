@@ -33,10 +33,10 @@ type Tickets[T any] struct {
 	newest    barrier // that the engine has sent
 	requested bool    // it asked for tickets, and has had no acknowledgement
 
-	stock       []T
-	issuedFor   barrier // whose acknowledgement brought the stock
-	issuerLife  uint64
-	confirmedAt model.Time
+	stock             []T
+	issuedFor         barrier // whose acknowledgement brought the stock
+	issuerIncarnation uint64
+	confirmedAt       model.Time
 
 	pause       time.Duration // after the newest miss; 0: an answer has come since
 	pausedUntil model.Time
@@ -81,7 +81,7 @@ func (t *Tickets[T]) Acknowledged(now model.Time, ack *model.Message, tickets []
 	}
 	t.confirmedAt = now
 	if t.requested {
-		t.stock, t.issuedFor, t.issuerLife, t.requested = tickets, t.newest, ack.Incarnation, false
+		t.stock, t.issuedFor, t.issuerIncarnation, t.requested = tickets, t.newest, ack.Incarnation, false
 	}
 }
 
@@ -89,7 +89,7 @@ func (t *Tickets[T]) Acknowledged(now model.Time, ack *model.Message, tickets []
 func (t *Tickets[T]) Answered(m *model.Message) model.Message {
 	t.pause = 0
 	return model.Message{
-		Kind: model.MsgAck, From: m.To, To: m.From, Incarnation: t.issuerLife, VM: m.VM, Gen: m.Gen, Epoch: m.Epoch, Session: m.Session,
+		Kind: model.MsgAck, From: m.To, To: m.From, Incarnation: t.issuerIncarnation, VM: m.VM, Gen: m.Gen, Epoch: m.Epoch, Session: m.Session,
 	}
 }
 

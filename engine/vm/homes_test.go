@@ -132,9 +132,9 @@ func TestCannotGoOn(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			v := homes(1, 2)
 			n := v.n()
-			n.peers[2] = Peer{Life: 4}
-			v.instance.state, v.instance.gen, v.pairing.session, v.pairing.life = running, 3, 5, 4
-			v.partner.report = report{life: 4, gen: 3, flags: c.flags}
+			n.peers[2] = Peer{Incarnation: 4}
+			v.instance.state, v.instance.gen, v.pairing.session, v.pairing.incarnation = running, 3, 5, 4
+			v.partner.report = report{incarnation: 4, gen: 3, flags: c.flags}
 			v.disk.mirror = mirror.NewPrimary(7, settings.Mirror, 1, 2, 3, model.Nodes(1), nil, 1)
 			v.pairing.primary = pair.NewPrimary(7, settings.Pair, true, 0)
 			v.pairing.primary.Begin(n.now, 3, 2, 5, &n.out)
@@ -194,10 +194,10 @@ func TestRecordKeptWhileCopied(t *testing.T) {
 // life does not follow one that was opened with an earlier life. What comes once more and late could not be told from
 // what is new.
 func TestSessionsAreFollowedOnce(t *testing.T) {
-	const life = 9
-	open := func(v *VM, session, primaryLife, ours uint64) (intent, refused bool) {
+	const incarnationID = 9
+	open := func(v *VM, session, primaryIncarnation, ours uint64) (intent, refused bool) {
 		v.n().out.Reset()
-		v.pairing.follow(&model.Message{Kind: model.MsgResync, From: 1, VM: 7, Gen: 3, Session: session, Incarnation: primaryLife, ID: ours})
+		v.pairing.follow(&model.Message{Kind: model.MsgResync, From: 1, VM: 7, Gen: 3, Session: session, Incarnation: primaryIncarnation, ID: ours})
 		for i := range v.n().out.List {
 			if e := &v.n().out.List[i]; e.Kind == model.EffectSend {
 				intent = intent || e.Message.Kind == model.MsgIntent
@@ -207,30 +207,30 @@ func TestSessionsAreFollowedOnce(t *testing.T) {
 		return intent, refused
 	}
 	for name, c := range map[string]struct {
-		reopened        bool
-		session, life   uint64 // of the primary
-		ours            uint64 // life of this node
-		intent, refused bool
+		reopened             bool
+		session, incarnation uint64 // of the primary
+		ours                 uint64 // life of this node
+		intent, refused      bool
 	}{
-		"repeated":                         {false, 5, 4, life, true, false},
-		"a newer one":                      {false, 6, 4, life, true, false},
-		"an older one":                     {false, 4, 4, life, false, true},
-		"of another life of the primary":   {false, 4, 5, life, true, false},
-		"for an earlier life":              {false, 6, 4, life - 1, false, false},
+		"repeated":                         {false, 5, 4, incarnationID, true, false},
+		"a newer one":                      {false, 6, 4, incarnationID, true, false},
+		"an older one":                     {false, 4, 4, incarnationID, false, true},
+		"of another life of the primary":   {false, 4, 5, incarnationID, true, false},
+		"for an earlier life":              {false, 6, 4, incarnationID - 1, false, false},
 		"by a version that does not say":   {false, 6, 4, 0, true, false},
-		"repeated, and the copy is new":    {true, 5, 4, life, false, true},
-		"a newer one, and the copy is new": {true, 6, 4, life, true, false},
+		"repeated, and the copy is new":    {true, 5, 4, incarnationID, false, true},
+		"a newer one, and the copy is new": {true, 6, 4, incarnationID, true, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			v := homes(2, 1)
-			v.n().life, v.cfg.InSync = life, model.Nodes(1)
+			v.n().incarnation, v.cfg.InSync = incarnationID, model.Nodes(1)
 			v.disk.replica = mirror.NewReplica(7, settings.Mirror, nil, 1)
-			intent, _ := open(v, 5, 4, life)
+			intent, _ := open(v, 5, 4, incarnationID)
 			require.True(t, intent)
 			if c.reopened {
 				v.disk.replica = mirror.NewReplica(7, settings.Mirror, nil, 2)
 			}
-			intent, refused := open(v, c.session, c.life, c.ours)
+			intent, refused := open(v, c.session, c.incarnation, c.ours)
 			require.Equal(t, c.intent, intent)
 			require.Equal(t, c.refused, refused)
 			require.Equal(t, c.intent, v.disk.replica.Session() == c.session)
@@ -243,8 +243,8 @@ func TestRefusedSession(t *testing.T) {
 	for _, inSync := range []model.NodeSet{model.Nodes(1), model.Nodes(2), model.Nodes(1, 2)} {
 		v := homes(1, 2)
 		n := v.n()
-		n.peers[2] = Peer{Life: 4}
-		v.cfg.InSync, v.instance.state, v.instance.gen, v.pairing.session, v.pairing.life = inSync, running, 3, 5, 4
+		n.peers[2] = Peer{Incarnation: 4}
+		v.cfg.InSync, v.instance.state, v.instance.gen, v.pairing.session, v.pairing.incarnation = inSync, running, 3, 5, 4
 		v.disk.mirror = mirror.NewPrimary(7, settings.Mirror, 1, 2, 3, inSync, nil, 1)
 		v.pairing.primary = pair.NewPrimary(7, settings.Pair, true, 0)
 		v.disk.mirror.Open(n.now, 5, 4, &n.out)
@@ -261,7 +261,7 @@ func TestRecoveryCopyWaitsForAPlannedReboot(t *testing.T) {
 	for _, rebooting := range []model.NodeSet{0, model.Nodes(3), model.Nodes(4)} {
 		v := homes(1, 2)
 		v.cfg.Former, v.cfg.Recovery, v.Rebooting = model.Nodes(3, 4), 3, rebooting
-		v.n().peers[3], v.n().peers[4] = Peer{Life: 1, Silent: true}, Peer{Life: 1}
+		v.n().peers[3], v.n().peers[4] = Peer{Incarnation: 1, Silent: true}, Peer{Incarnation: 1}
 		v.n().now = v.n().now.Add(2 * v.Timing.RehomeAfter)
 		v.replaceFormerHome()
 		require.Equal(t, !rebooting.Has(3), v.proposal.repeated, "%v", rebooting)

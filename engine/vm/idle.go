@@ -23,8 +23,8 @@ type idle struct {
 
 // recovered is when the recovery copy was last seen to have everything.
 type recovered struct {
-	gen  model.Gen
-	life uint64 // of its host, which may lose the copy in a restart
+	gen         model.Gen
+	incarnation uint64 // of its host, which may lose the copy in a restart
 }
 
 func (i *idle) begin() { i.active = true }
@@ -42,7 +42,9 @@ func (i *idle) follow(next *pool.Config) {
 	i.unshipped = i.unshipped && next.Primary == i.Self && next.InSync == next.Homes
 }
 
-func (i *idle) recoveryNow() recovered { return recovered{i.cfg.Gen, i.node.Peer(i.cfg.Recovery).Life} }
+func (i *idle) recoveryNow() recovered {
+	return recovered{i.cfg.Gen, i.node.Peer(i.cfg.Recovery).Incarnation}
+}
 
 // recoveryComplete notes that the recovery copy has everything.
 func (i *idle) recoveryComplete() {

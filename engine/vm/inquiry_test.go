@@ -20,7 +20,7 @@ func returned(recoveryHost Peer) *VM {
 	return v
 }
 
-var reachable = Peer{Life: 1, Member: true}
+var reachable = Peer{Incarnation: 1, Member: true}
 
 func TestStartWaitsOnlyForAHostThatCanAnswer(t *testing.T) {
 	for name, c := range map[string]struct {
@@ -29,7 +29,7 @@ func TestStartWaitsOnlyForAHostThatCanAnswer(t *testing.T) {
 	}{
 		"it is heard":         {reachable, true},
 		"nobody has heard it": {Peer{}, false},
-		"it is silent":        {Peer{Life: 1, Member: true, Silent: true}, false},
+		"it is silent":        {Peer{Incarnation: 1, Member: true, Silent: true}, false},
 	} {
 		v := returned(c.peer)
 		assert.Equal(t, c.waits, v.inquire(), name)

@@ -27,7 +27,7 @@ func (i *instance) entitle(next *pool.Config) {
 	i.saidOff = i.saidOff && next.Off && next.Cause != pool.KindOff
 	switch next.Cause {
 	case pool.KindStart, pool.KindPromote:
-		if *r = (right{}); next.By == i.Self && next.Incarnation == i.node.Life() {
+		if *r = (right{}); next.By == i.Self && next.Incarnation == i.node.Incarnation() {
 			*r = right{won: next.Gen, in: next.Gen, cause: next.Cause}
 		}
 	case pool.KindBump, pool.KindOverride, pool.KindAddRecovery, pool.KindRemoveRecovery:

@@ -17,7 +17,7 @@ type Node interface {
 	// Now is the time of the step, Out what has to be done after it, Life the number of the node's life.
 	Now() model.Time
 	Out() *model.Effects
-	Life() uint64
+	Incarnation() uint64
 	// Token returns a number that makes the disk operations of one machine of the node unique. Session returns one that
 	// no session of any life has had.
 	Token() uint64
@@ -65,10 +65,10 @@ type Node interface {
 
 // Peer is what the node knows of another member.
 type Peer struct {
-	Life   uint64     // the number of its life; 0: it was not heard yet
-	Silent bool       // it is suspected
-	Since  model.Time // when the suspicion began or ended
-	NIC    bool       // its guest network works
+	Incarnation uint64     // the number of its life; 0: it was not heard yet
+	Silent      bool       // it is suspected
+	Since       model.Time // when the suspicion began or ended
+	NIC         bool       // its guest network works
 
 	Member bool // false: the node has no such peer
 	// NoTunnel says that no link to it can carry the traffic of guests.
@@ -76,7 +76,7 @@ type Peer struct {
 }
 
 // Answers reports whether the member was heard and is not suspected.
-func (p Peer) Answers() bool { return !p.Silent && p.Life != 0 }
+func (p Peer) Answers() bool { return !p.Silent && p.Incarnation != 0 }
 
 // Obstacle is why an order is not carried out, or not yet. The zero Obstacle is none.
 type Obstacle struct {
@@ -148,7 +148,7 @@ func (c *common) notify(kind model.NoticeKind, node model.NodeID) *model.Notice 
 func (c *common) isPrimary() bool { return c.cfg.Primary == c.Self }
 
 // mine reports whether the present configuration was proposed by this life of this node.
-func (c *common) mine() bool { return c.cfg.By == c.Self && c.cfg.Incarnation == c.node.Life() }
+func (c *common) mine() bool { return c.cfg.By == c.Self && c.cfg.Incarnation == c.node.Incarnation() }
 
 // lookAgain makes reconcile run at t or before.
 func (c *common) lookAgain(t model.Time) {

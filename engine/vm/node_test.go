@@ -27,15 +27,15 @@ var settings = Settings{
 
 // node is what a VM asks of its node, as a test says it is. It is one of three hosts, and has heard nobody yet.
 type node struct {
-	self     model.NodeID
-	now      model.Time
-	life     uint64
-	out      model.Effects
-	tokens   uint64
-	peers    map[model.NodeID]Peer
-	members  pool.Members
-	retired  map[pool.Part]bool
-	answered []Obstacle
+	self        model.NodeID
+	now         model.Time
+	incarnation uint64
+	out         model.Effects
+	tokens      uint64
+	peers       map[model.NodeID]Peer
+	members     pool.Members
+	retired     map[pool.Part]bool
+	answered    []Obstacle
 
 	heardByOthers model.NodeSet
 }
@@ -75,7 +75,7 @@ func noticed(n *node, kind model.NoticeKind) bool {
 
 func (n *node) Now() model.Time                  { return n.now }
 func (n *node) Out() *model.Effects              { return &n.out }
-func (n *node) Life() uint64                     { return n.life }
+func (n *node) Incarnation() uint64              { return n.incarnation }
 func (n *node) Token() uint64                    { n.tokens++; return n.tokens << 40 }
 func (n *node) Session() uint64                  { n.tokens++; return n.tokens }
 func (n *node) Peer(id model.NodeID) Peer        { return n.peers[id] }

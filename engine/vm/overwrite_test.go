@@ -40,7 +40,7 @@ func TestProgressIsSavedOnlyAgainstOneSource(t *testing.T) {
 		for self, records := range map[model.NodeID][2]*model.CopyRecord{1: {&source, &c.target}, 2: {&c.target, &source}} {
 			v := homes(self, 3-self)
 			v.cfg.Gen, v.cfg.InSync, v.cfg.Since = 7, model.Nodes(1), [2]model.Gen{5, 0}
-			v.n().peers[3-self] = Peer{Member: true, Life: 1}
+			v.n().peers[3-self] = Peer{Member: true, Incarnation: 1}
 			v.disk.record.own = records[0]
 			v.partner.says(&model.Message{Kind: model.MsgReport, From: 3 - self, Incarnation: 1, Gen: 7, Data: records[1].Encode()})
 			assert.Equal(t, c.saves, v.savesProgress(), "%s, seen from host %d", name, self)

@@ -18,13 +18,13 @@ type pairing struct {
 	primary   *pair.Primary   // while the VM runs here
 	secondary *pair.Secondary // what this host holds of the VM's memory
 
-	epoch      model.Epoch // the newest of a primary that an override made void
-	session    uint64      // present session, as primary
-	life       uint64      // of the other home, that it was opened with
-	openAt     model.Time  // no session is opened before
-	upgradeAt  model.Time  // no upgrade begins before
-	balks      balks
-	attachedIn model.Gen // generation out of which an attach was proposed
+	epoch       model.Epoch // the newest of a primary that an override made void
+	session     uint64      // present session, as primary
+	incarnation uint64      // of the other home, that it was opened with
+	openAt      model.Time  // no session is opened before
+	upgradeAt   model.Time  // no upgrade begins before
+	balks       balks
+	attachedIn  model.Gen // generation out of which an attach was proposed
 
 	latencyTarget time.Duration // it outlasts the instance
 
@@ -35,9 +35,9 @@ type pairing struct {
 
 // followed is the newest session that a replica here followed, in this life.
 type followed struct {
-	primary model.NodeID
-	life    uint64 // of the primary
-	session uint64
+	primary     model.NodeID
+	incarnation uint64 // of the primary
+	session     uint64
 }
 
 // serve makes the primary's side of an instance on this host. Epochs start after last.
@@ -83,7 +83,7 @@ func (p *pairing) acknowledged(m *model.Message, gen model.Gen) {
 }
 
 // end forgets the primary's side with the instance.
-func (p *pairing) end() { p.primary, p.session, p.life = nil, 0, 0 }
+func (p *pairing) end() { p.primary, p.session, p.incarnation = nil, 0, 0 }
 
 // suspend forgets the primary's side of an instance of which the log has to say whether it is still the VM's.
 func (p *pairing) suspend() {
@@ -96,8 +96,8 @@ func (p *pairing) suspend() {
 
 // open asks the partner to be, or to become, this VM's second home.
 func (p *pairing) open() {
-	p.session, p.life = p.node.Session(), p.partner.peer().Life
-	p.disk.mirror.Open(p.now(), p.session, p.life, p.out())
+	p.session, p.incarnation = p.node.Session(), p.partner.peer().Incarnation
+	p.disk.mirror.Open(p.now(), p.session, p.incarnation, p.out())
 }
 
 // begin replicates to the other home from now on. The first copy goes by the link that its messages take.
@@ -193,7 +193,7 @@ func (p *pairing) abandon() {
 func (p *pairing) rehomed() {
 	p.disk.mirror.Rehome(p.now(), p.partner.home, p.out())
 	p.primary.Disconnect(p.out())
-	p.session, p.life, p.openAt = 0, 0, 0
+	p.session, p.incarnation, p.openAt = 0, 0, 0
 }
 
 // troubled reports whether the partner of the present session can no longer be relied on.
@@ -205,7 +205,7 @@ func (p *pairing) troubled() bool {
 		return true // its word that it cannot take over may have been lost
 	}
 	peer, m := p.partner.peer(), p.disk.mirror
-	return peer.Silent || peer.Life != p.life || m.Refused() || m.RemoteFailed() && !p.reopening() || p.primary.Failed()
+	return peer.Silent || peer.Incarnation != p.incarnation || m.Refused() || m.RemoteFailed() && !p.reopening() || p.primary.Failed()
 }
 
 // established reports whether output commit works in the present session. With the only in-sync copy, a VM can be between sessions.
@@ -299,10 +299,10 @@ func (p *pairing) follow(m *model.Message) {
 		r.Session, r.Flags = m.Session, model.FlagError
 		return
 	}
-	if m.ID != 0 && m.ID != p.node.Life() {
+	if m.ID != 0 && m.ID != p.node.Incarnation() {
 		return // late: it is for an earlier life, and what that took in the session nobody knows
 	}
-	if m.Session != d.replica.Session() && m.From == f.primary && m.Incarnation == f.life && m.Session <= f.session {
+	if m.Session != d.replica.Session() && m.From == f.primary && m.Incarnation == f.incarnation && m.Session <= f.session {
 		// That session is over, or the copy that followed it was closed. What comes of it again, and late, could not be
 		// told from what is new.
 		r := out.Send(model.MsgMirrorAck, m.From, p.id)

@@ -29,9 +29,9 @@ type partner struct {
 
 // report is what the other home said it has.
 type report struct {
-	life  uint64
-	gen   model.Gen
-	flags model.Flags
+	incarnation uint64
+	gen         model.Gen
+	flags       model.Flags
 
 	record  string // of its copy, encoded
 	session uint64 // in which that was shared or taken
@@ -48,7 +48,7 @@ func (p *partner) meet(home model.NodeID) {
 // says takes a report, and reports whether it is news.
 func (p *partner) says(m *model.Message) bool {
 	before := p.report
-	p.report = report{life: m.Incarnation, gen: m.Gen, flags: m.Flags, record: string(m.Data), session: m.Session}
+	p.report = report{incarnation: m.Incarnation, gen: m.Gen, flags: m.Flags, record: string(m.Data), session: m.Session}
 	p.progress = branchProgress{branch: m.ID, count: uint64(m.Seq)}
 	return p.report != before
 }
@@ -56,7 +56,7 @@ func (p *partner) says(m *model.Message) bool {
 // reported returns what the other home said in its present life under the present configuration.
 func (p *partner) reported() (flags model.Flags, known bool) {
 	r, peer := &p.report, p.peer()
-	return r.flags, r.life != 0 && r.life == peer.Life && r.gen == p.cfg.Gen && !peer.Silent
+	return r.flags, r.incarnation != 0 && r.incarnation == peer.Incarnation && r.gen == p.cfg.Gen && !peer.Silent
 }
 
 // able reports whether the other home said that it could run the VM.
@@ -73,7 +73,7 @@ func (p *partner) cannotRun() bool {
 
 // unbootable reports whether the other home has said in its present life that it fails to boot the VM.
 func (p *partner) unbootable() bool {
-	return p.report.life == p.peer().Life && p.report.flags.Has(model.FlagError)
+	return p.report.incarnation == p.peer().Incarnation && p.report.flags.Has(model.FlagError)
 }
 
 // tell tells the other home what this one has, and returns the message.

@@ -25,7 +25,7 @@ const quorumPatience = 4
 func (p *proposal) make(change pool.Change) {
 	now := p.now()
 	p.repeated = true
-	change.VM, change.Expect, change.By, change.Incarnation = p.id, p.cfg.Gen, p.Self, p.node.Life()
+	change.VM, change.Expect, change.By, change.Incarnation = p.id, p.cfg.Gen, p.Self, p.node.Incarnation()
 	if change != p.change {
 		p.change, p.since = change, now
 		notice := p.notify(model.NoticeProposed, change.Node)

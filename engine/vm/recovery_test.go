@@ -37,7 +37,7 @@ func TestTakeOver(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			n := testNode(3)
 			if c.heard {
-				n.peers[1] = Peer{Life: 1}
+				n.peers[1] = Peer{Incarnation: 1}
 			}
 			v := n.vm()
 			v.cfg = pool.Config{VM: 7, Gen: gen, Level: model.LevelHA, Homes: model.Nodes(1, 2), Primary: 1, Secondary: 2,

@@ -227,7 +227,7 @@ func (v *VM) openSession() {
 		v.lookAgain(p.openAt)
 	case v.now() < p.balks.restTo && v.cfg.Level == model.LevelFT && !only: // only there: the guest needs its disk
 		v.lookAgain(p.balks.restTo)
-	case only && p.life != 0 && p.life != peer.Life:
+	case only && p.incarnation != 0 && p.incarnation != peer.Incarnation:
 		// The only copy may have forgotten writes that the guest never flushed. To the guest that
 		// must look like what it is, a loss of power.
 		v.giveUp()

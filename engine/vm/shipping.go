@@ -15,12 +15,12 @@ type shipping struct {
 	disk    *disk
 	pairing *pairing
 
-	source  *dr.Source   // while the VM runs here and has a recovery copy
-	openAt  model.Time   // no stream is opened before
-	life    uint64       // of the copy's host, when it was last heard
-	lacking model.Bitmap // what the copy may lack when the source begins
-	late    bool         // the point is older than its target, and that was said
-	said    bool         // that it is within its target was said
+	source      *dr.Source   // while the VM runs here and has a recovery copy
+	openAt      model.Time   // no stream is opened before
+	incarnation uint64       // of the copy's host, when it was last heard
+	lacking     model.Bitmap // what the copy may lack when the source begins
+	late        bool         // the point is older than its target, and that was said
+	said        bool         // that it is within its target was said
 
 	last     *dr.Source // ships the last point of an instance that was ended for a fail-back
 	returnBy model.Time // when to give that up
@@ -199,9 +199,9 @@ func (s *shipping) ship(gen model.Gen) {
 	o.SetGen(gen)
 	o.Blind(s.now(), !s.disk.readable(), s.out())
 	peer := s.node.Peer(o.Target())
-	if peer.Answers() && peer.Life != s.life {
+	if peer.Answers() && peer.Incarnation != s.incarnation {
 		// A restart ends the stream, and may have cost the copy. Until the guest writes again, nothing else would show that.
-		if s.life = peer.Life; o.Connected() {
+		if s.incarnation = peer.Incarnation; o.Connected() {
 			o.Close(s.out())
 		}
 	}

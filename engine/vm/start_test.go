@@ -12,31 +12,31 @@ import (
 // TestRightToLaunch: a life of a node launches what it proposed itself, and nothing else. It does so also if only the
 // generation moved since, at the word of somebody else.
 func TestRightToLaunch(t *testing.T) {
-	const life = 3
+	const incarnationID = 3
 	cfg := func(gen model.Gen, cause pool.Kind, by model.NodeID, incarnation uint64) pool.Config {
 		return pool.Config{VM: 7, Gen: gen, Level: model.LevelFT, Homes: model.Nodes(1, 2), Primary: 2, InSync: model.Nodes(2),
 			Cause: cause, By: by, Incarnation: incarnation}
 	}
-	promoted := cfg(5, pool.KindPromote, 2, life)
+	promoted := cfg(5, pool.KindPromote, 2, incarnationID)
 	for name, c := range map[string]struct {
 		known []pool.Config
 		used  bool
 		want  right
 	}{
 		"promoted":              {known: []pool.Config{promoted}, want: right{5, 5, pool.KindPromote}},
-		"in an earlier life":    {known: []pool.Config{cfg(5, pool.KindPromote, 2, life-1)}},
-		"started by another":    {known: []pool.Config{cfg(5, pool.KindStart, 1, life)}},
+		"in an earlier life":    {known: []pool.Config{cfg(5, pool.KindPromote, 2, incarnationID-1)}},
+		"started by another":    {known: []pool.Config{cfg(5, pool.KindStart, 1, incarnationID)}},
 		"bumped by another":     {known: []pool.Config{promoted, cfg(6, pool.KindBump, 3, 1)}, want: right{5, 6, pool.KindPromote}},
 		"bumped twice":          {known: []pool.Config{promoted, cfg(6, pool.KindBump, 3, 1), cfg(7, pool.KindBump, 3, 1)}, want: right{5, 7, pool.KindPromote}},
-		"overridden":            {known: []pool.Config{promoted, cfg(9<<32|6, pool.KindOverride, 2, life)}, want: right{5, 9<<32 | 6, pool.KindPromote}},
+		"overridden":            {known: []pool.Config{promoted, cfg(9<<32|6, pool.KindOverride, 2, incarnationID)}, want: right{5, 9<<32 | 6, pool.KindPromote}},
 		"after a gap":           {known: []pool.Config{promoted, cfg(7, pool.KindBump, 3, 1)}, want: right{5, 0, pool.KindPromote}},
 		"overridden with a gap": {known: []pool.Config{promoted, cfg(9<<32|7, pool.KindOverride, 1, 1)}, want: right{5, 0, pool.KindPromote}},
-		"another level":         {known: []pool.Config{promoted, cfg(6, pool.KindLevel, 2, life)}, want: right{5, 0, pool.KindPromote}},
+		"another level":         {known: []pool.Config{promoted, cfg(6, pool.KindLevel, 2, incarnationID)}, want: right{5, 0, pool.KindPromote}},
 		"used":                  {known: []pool.Config{promoted, cfg(6, pool.KindBump, 3, 1)}, used: true, want: right{5, 0, pool.KindPromote}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := testNode(2)
-			n.life = life
+			n.incarnation = incarnationID
 			v := n.vm()
 			for i := range c.known {
 				v.instance.entitle(&c.known[i])
@@ -53,7 +53,7 @@ func TestRightToLaunch(t *testing.T) {
 // TestBarredWhileOutOfService: a home may win the right to launch without having heard that the VM is out of service.
 // It keeps that right until an operator has looked. It uses a right that an operator gave.
 func TestBarredWhileOutOfService(t *testing.T) {
-	const life = 3
+	const incarnation = 3
 	for name, c := range map[string]struct {
 		cause           pool.Kind
 		retired, forced bool
@@ -71,7 +71,7 @@ func TestBarredWhileOutOfService(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := testNode(2)
-			n.life = life
+			n.incarnation = incarnation
 			v := n.vm()
 			if c.retired {
 				n.retired[pool.Part{Component: model.ComponentVM, VM: 7}] = true
@@ -80,7 +80,7 @@ func TestBarredWhileOutOfService(t *testing.T) {
 				v.instance.forced = 5
 			}
 			cfg := pool.Config{VM: 7, Gen: 5, Level: model.LevelFT, Homes: model.Nodes(1, 2), Primary: 2, InSync: model.Nodes(2),
-				Cause: c.cause, By: 2, Incarnation: life, History: c.history}
+				Cause: c.cause, By: 2, Incarnation: incarnation, History: c.history}
 			v.instance.entitle(&cfg)
 			v.cfg = cfg
 			require.Equal(t, c.barred, v.instance.barred())
@@ -96,12 +96,12 @@ func TestBarredWhileOutOfService(t *testing.T) {
 // TestGoesOn: what an override found is known to a node if it knew it already, or was asking for it itself; then it has the
 // right that it asked for.
 func TestGoesOn(t *testing.T) {
-	const life = 3
+	const incarnation = 3
 	known := pool.Config{VM: 7, Gen: 5, Level: model.LevelFT, Homes: model.Nodes(1, 2), Primary: 1, Secondary: 2, InSync: model.Nodes(1, 2),
 		BaseEpoch: 4, Cause: pool.KindAttach, By: 1}
 	override := pool.Change{Kind: pool.KindOverride, Expect: 9, By: 3, Incarnation: 8}
 	does := func(cfg pool.Config, kind pool.Kind, by, node model.NodeID) pool.Config {
-		next, err := pool.Check(cfg, pool.Change{Kind: kind, VM: 7, Expect: cfg.Gen, By: by, Node: node, Incarnation: life})
+		next, err := pool.Check(cfg, pool.Change{Kind: kind, VM: 7, Expect: cfg.Gen, By: by, Node: node, Incarnation: incarnation})
 		require.NoError(t, err)
 		return next
 	}
@@ -121,7 +121,7 @@ func TestGoesOn(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := testNode(2)
-			n.life = life
+			n.incarnation = incarnation
 			v := n.vm()
 			v.Take(&known)
 			if c.wants {
@@ -222,9 +222,9 @@ func TestRespondsAgain(t *testing.T) {
 // started. It does not matter how many lives of the daemon each asked for a generation. The node must be able to know
 // it.
 func TestByRight(t *testing.T) {
-	cfg := func(gen model.Gen, cause pool.Kind, by, primary model.NodeID, life uint64) pool.Config {
+	cfg := func(gen model.Gen, cause pool.Kind, by, primary model.NodeID, incarnation uint64) pool.Config {
 		return pool.Config{VM: 7, Gen: gen, Level: model.LevelRestart, Shared: true, Homes: model.Nodes(1, 2), Primary: primary,
-			Cause: cause, By: by, Incarnation: life}
+			Cause: cause, By: by, Incarnation: incarnation}
 	}
 	start, bump, again := cfg(3, pool.KindStart, 2, 2, 1), cfg(4, pool.KindBump, 2, 2, 2), cfg(5, pool.KindBump, 2, 2, 3)
 	override := pool.Change{Kind: pool.KindOverride, Expect: 9, By: 1, Incarnation: 8}

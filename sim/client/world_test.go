@@ -63,25 +63,25 @@ type event struct {
 	toClient, disk bool
 	packet         guest.Packet
 	request        guest.DiskRequest
-	life           int
+	incarnation    int
 }
 
 // world is the smallest one in which clients and a machine meet: a network that loses,
 // repeats and delays, and a machine that loses its power.
 type world struct {
-	t       require.TestingT
-	q       queue.Queue[event]
-	now     model.Time
-	r       *random.Stream
-	m       *guest.Machine
-	d       *disk.Disk
-	out     guest.Out
-	clients []*client.Client
-	notes   *notebook
-	life    int
-	bad     bool // the network loses and repeats
-	cut     bool // the network loses everything
-	events  int
+	t           require.TestingT
+	q           queue.Queue[event]
+	now         model.Time
+	r           *random.Stream
+	m           *guest.Machine
+	d           *disk.Disk
+	out         guest.Out
+	clients     []*client.Client
+	notes       *notebook
+	incarnation int
+	bad         bool // the network loses and repeats
+	cut         bool // the network loses everything
+	events      int
 }
 
 func newWorld(t require.TestingT, s guest.Service, clients, keys int, seed uint64) *world {
@@ -104,8 +104,8 @@ func newWorld(t require.TestingT, s guest.Service, clients, keys int, seed uint6
 }
 
 func (w *world) boot() {
-	w.life++
-	w.m.Boot(uint64(w.life), &w.out)
+	w.incarnation++
+	w.m.Boot(uint64(w.incarnation), &w.out)
 	w.take()
 }
 
@@ -116,7 +116,7 @@ func (w *world) crash() {
 
 func (w *world) later(lo, hi time.Duration) *event {
 	e := w.q.Add(queue.Order{At: w.now.Add(w.r.Duration(lo, hi))})
-	*e = event{life: w.life}
+	*e = event{incarnation: w.incarnation}
 	return e
 }
 
@@ -191,7 +191,7 @@ func (w *world) perform() {
 	if e.packet.Kind != 0 {
 		w.m.Deliver(&e.packet, &w.out)
 	}
-	if e.disk && e.life == w.life {
+	if e.disk && e.incarnation == w.incarnation {
 		w.performDisk(&e.request)
 	}
 	w.take()

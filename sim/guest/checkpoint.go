@@ -122,7 +122,7 @@ func (g *Image) CopyFrom(src *Image) {
 // LoadImage makes the machine continue from an image, as a life of its own. Its first checkpoint is a full one. life
 // must be different for each LoadImage of a VM; the guest cannot see it. Pending then emits what the guest has
 // outstanding. LoadImage fails, and changes nothing, with ErrNoImage or ErrShape.
-func (m *Machine) LoadImage(g *Image, life uint64) error {
+func (m *Machine) LoadImage(g *Image, incarnation uint64) error {
 	if g.number == 0 {
 		return ErrNoImage
 	}
@@ -132,17 +132,17 @@ func (m *Machine) LoadImage(g *Image, life uint64) error {
 	copy(m.mem.words, g.words)
 	m.mem.setAll(true)
 	m.cpu = g.cpu
-	m.track = track{lineage: lineage(g.lineage, life)}
+	m.track = track{lineage: lineage(g.lineage, incarnation)}
 	return nil
 }
 
 // NewMachineFromImage is NewMachine followed by LoadImage.
-func NewMachineFromImage(c Config, g *Image, life uint64) (*Machine, error) {
+func NewMachineFromImage(c Config, g *Image, incarnation uint64) (*Machine, error) {
 	m, err := NewMachine(c)
 	if err != nil {
 		return nil, err
 	}
-	return m, m.LoadImage(g, life)
+	return m, m.LoadImage(g, incarnation)
 }
 
 // Digest returns a 64-bit digest of memory and CPU, for comparing machines.

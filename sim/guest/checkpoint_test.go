@@ -34,13 +34,13 @@ func (i *input) give(m *guest.Machine, out *guest.Out) {
 // there with the inputs that A had since.
 type pair struct {
 	*rig
-	c     guest.Config
-	image *guest.Image
-	ck    guest.Checkpoint
-	since []input  // that A had since the checkpoint
-	wants []string // what A wanted at each
-	open  []string // what A had outstanding at the checkpoint
-	lives uint64
+	c            guest.Config
+	image        *guest.Image
+	ck           guest.Checkpoint
+	since        []input  // that A had since the checkpoint
+	wants        []string // what A wanted at each
+	open         []string // what A had outstanding at the checkpoint
+	incarnations uint64
 }
 
 func (p *pair) input(i input) {
@@ -71,8 +71,8 @@ func (p *pair) outstanding(m *guest.Machine) []string {
 
 // failover lets a machine continue from the image and compares it with A, step by step.
 func (p *pair) failover() *guest.Machine {
-	p.lives++
-	b, err := guest.NewMachineFromImage(p.c, p.image, p.lives)
+	p.incarnations++
+	b, err := guest.NewMachineFromImage(p.c, p.image, p.incarnations)
 	require.NoError(p.t, err)
 	require.NoError(p.t, b.Check())
 	require.Equal(p.t, p.open, p.outstanding(b))

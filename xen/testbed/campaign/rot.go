@@ -102,11 +102,11 @@ func (w *world) rotCopy(v *vm, m *machine, slot int, unreadable bool) error {
 		return err
 	}
 	v.current.rotted = append(v.current.rotted, x)
-	life := m.checksumLife()
+	incarnation := m.checksumIncarnation()
 	if g := v.running(); g != nil && g.m == m && c.Off && m.diskFailures > 0 {
-		life.diskFailures-- // a copy that failed during a shutdown stays open, so that failure has yet to void its checksums
+		incarnation.diskFailures-- // a copy that failed during a shutdown stays open, so that failure has yet to void its checksums
 	}
-	w.copyRots = append(w.copyRots, &copyRot{write: x, of: v, host: m, life: life})
+	w.copyRots = append(w.copyRots, &copyRot{write: x, of: v, host: m, incarnation: incarnation})
 	w.markRot(v, m, x)
 	return nil
 }

@@ -21,23 +21,23 @@ import (
 // versionsFolder, in the folder for copies, has the versions of blocks that the pool has saved.
 const versionsFolder = ".differing"
 
-// checksumLife changes with each event that may void the checksums of the extents in a copy's write-intent log. A crash of the daemon
+// checksumIncarnation changes with each event that may void the checksums of the extents in a copy's write-intent log. A crash of the daemon
 // is none.
-type checksumLife struct {
+type checksumIncarnation struct {
 	boots, diskFailures int
 }
 
-func (m *machine) checksumLife() checksumLife {
-	return checksumLife{m.boots, m.diskFailures}
+func (m *machine) checksumIncarnation() checksumIncarnation {
+	return checksumIncarnation{m.boots, m.diskFailures}
 }
 
 // copyRot is a block that has rotted in a copy.
 type copyRot struct {
 	*write
-	of     *vm
-	host   *machine
-	life   checksumLife // in which it did
-	voided bool         // it has lost its checksum, and the guest cannot read its good version
+	of          *vm
+	host        *machine
+	incarnation checksumIncarnation // in which it did
+	voided      bool                // it has lost its checksum, and the guest cannot read its good version
 
 	unchecked bool // it has wrong data without a checksum, and another copy that was in sync then has the good version
 	// nearCut says that rotAndCut is waiting for its outcome.
@@ -55,7 +55,7 @@ func (m *machine) noteOpen(path string) {
 			if r.host != m || r.of.name != name || !slices.Contains(slots, r.slot) {
 				continue
 			}
-			if r.life == m.checksumLife() || w.isNearCut(r) {
+			if r.incarnation == m.checksumIncarnation() || w.isNearCut(r) {
 				continue
 			}
 			f := diskFile{m, w.firstDiskOf(r.of, m)}

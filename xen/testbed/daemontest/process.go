@@ -41,11 +41,11 @@ const variable = "HOLDFAST_TEST_MEMBER"
 
 // process is the process of a member.
 type process struct {
-	command *exec.Cmd
-	input   io.WriteCloser
-	output  *bufio.Reader
-	bad     bool // its disks lose what was not made durable
-	lives   uint64
+	command      *exec.Cmd
+	input        io.WriteCloser
+	output       *bufio.Reader
+	bad          bool // its disks lose what was not made durable
+	incarnations uint64
 }
 
 // setup is what a process is told of its member.
@@ -63,9 +63,9 @@ type setup struct {
 func (p *process) start(m *Member) {
 	m.t.Helper()
 	if p.bad {
-		p.lives++
+		p.incarnations++
 	}
-	text, err := json.Marshal(setup{m.identity, m.addresses, m.folder, m.Socket, p.lives, m.Lag, m.Frail, m.LinkDelay})
+	text, err := json.Marshal(setup{m.identity, m.addresses, m.folder, m.Socket, p.incarnations, m.Lag, m.Frail, m.LinkDelay})
 	require.NoError(m.t, err)
 	p.command = exec.Command(os.Args[0])
 	p.command.Env = append(os.Environ(), variable+"="+string(text))

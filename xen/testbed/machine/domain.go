@@ -114,11 +114,11 @@ func (d *domain) advance() {
 	}
 	if d.bootDue {
 		d.bootDue = false
-		d.vm.lives++
+		d.vm.incarnations++
 		if !d.isolated {
 			d.vm.counts.Boots++
 		}
-		d.step(func() { d.guest.Boot(d.vm.lives, &d.out) })
+		d.step(func() { d.guest.Boot(d.vm.incarnations, &d.out) })
 	}
 	if d.responds() {
 		for _, r := range d.disk.done {

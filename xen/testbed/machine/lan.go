@@ -44,14 +44,14 @@ type LAN struct {
 
 // vm is what all instances of a VM have in common.
 type vm struct {
-	spec    sim.VM
-	config  guest.Config
-	port    *Machine // where the switch last saw its address; nil: nowhere
-	lives   uint64   // boots and resumes so far
-	counts  Counts
-	shared  *sharedDisk // nil: its disk is not on shared storage
-	clients []*client.Client
-	timers  []*time.Timer // by client
+	spec         sim.VM
+	config       guest.Config
+	port         *Machine // where the switch last saw its address; nil: nowhere
+	incarnations uint64   // boots and resumes so far
+	counts       Counts
+	shared       *sharedDisk // nil: its disk is not on shared storage
+	clients      []*client.Client
+	timers       []*time.Timer // by client
 }
 
 // Counts are how often a VM's system came up, and how often it continued from a checkpoint.

@@ -108,9 +108,9 @@ func (d *domain) load(cpu []byte) error {
 	if missing := slices.Index(d.memory.ballast, false); missing >= 0 {
 		d.report("R3", fmt.Sprintf("MiB %d of its memory was never copied", missing))
 	}
-	d.vm.lives++
+	d.vm.incarnations++
 	d.loaded = true
-	return d.guest.LoadImage(image, d.vm.lives)
+	return d.guest.LoadImage(image, d.vm.incarnations)
 }
 
 func putWords(b []byte, words []uint64) {
