@@ -13,5 +13,5 @@ var (
 	_ capability.FullSource = (*capture.Guest)(nil)
 	_ capability.SetSource  = (*capture.Guest)(nil)
 	_ capability.FullTwin   = (*twin.Twin)(nil)
-	_ capability.FullCard   = (*card)(nil)
+	_ capability.FullNIC    = (*nicHandle)(nil)
 )

@@ -9,7 +9,7 @@ import (
 )
 
 func TestACardThatKeepsAcksLoadsNoPrograms(t *testing.T) {
-	c := &card{Plug: &plug.Plug{}, keepAcks: true}
+	c := &nicHandle{Plug: &plug.Plug{}, keepAcks: true}
 	require.NoError(t, c.ThinAcks(true))
 	require.Equal(t, &plug.Plug{}, c.Plug)
 }

@@ -3,4 +3,4 @@ package dom0
 import "holdfast/xen/vm/guestnet"
 
 // The interface is optional, so nothing else would notice that a card has lost it.
-var _ guestnet.BPDUFilter = (*card)(nil)
+var _ guestnet.BPDUFilter = (*nicHandle)(nil)

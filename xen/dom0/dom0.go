@@ -37,7 +37,7 @@ type Dom0 struct {
 	store  *xenstore.Store
 	tools  toolstack.Toolstack
 	links  *detour.Links
-	owners cardOwners
+	owners nicOwners
 	folder string
 	model  deviceModel
 	// carried are the tunnels that Drop may find. It is called in each failover, where a search for all possible ones would hold up the guest.

@@ -131,31 +131,31 @@ func (d *domain) Destroy(ctx context.Context) error {
 	return errors.Join(d.host.forget(d.name), plug.Sweep(strconv.Itoa(int(d.number))))
 }
 
-func (d *domain) Cards() (cards []hypervisor.Card, err error) {
+func (d *domain) NICs() (guestNICs []hypervisor.NIC, err error) {
 	nics, err := readNICs(d.host.store, int(d.number))
 	if err != nil {
 		return nil, err
 	}
 	for _, nic := range nics {
-		names, err := d.cardNames(nic.number)
+		names, err := d.nicNames(nic.number)
 		if err != nil {
-			return cards, err
+			return guestNICs, err
 		}
 		for _, end := range names {
 			p, err := plug.Insert(end, nic.mac)
 			if err != nil {
-				return cards, err
+				return guestNICs, err
 			}
 			d.host.owners.Store(end, d)
-			cards = append(cards, &card{Plug: p, end: end, number: nic.number, guest: nic.mac, links: d.host.links, keepAcks: d.host.KeepAcks})
+			guestNICs = append(guestNICs, &nicHandle{Plug: p, end: end, number: nic.number, guest: nic.mac, links: d.host.links, keepAcks: d.host.KeepAcks})
 		}
 	}
-	return cards, nil
+	return guestNICs, nil
 }
 
-// emulatedCard ends the name of the device through which an emulated network card speaks. A guest uses that one or the card of Xen's kind, and
+// emulatedNIC ends the name of the device through which an emulated network card speaks. A guest uses that one or the card of Xen's kind, and
 // can change its mind.
-const emulatedCard = "-emu"
+const emulatedNIC = "-emu"
 
 // checkpointStoreTimeout is how long a checkpoint waits for xenstored. The guest, or its I/O, waits meanwhile, and goes on only when
 // the checkpoint has failed.

@@ -145,7 +145,7 @@ func (r *nodeReader) disk(folder string) hypervisor.AttachedDisk {
 
 // inspectPort adds how the kernel has a NIC connected, which is up to its hotplug script.
 func (d *domain) inspectPort(nic *hypervisor.AttachedNIC) error {
-	names, err := d.cardNames(strconv.Itoa(nic.ID))
+	names, err := d.nicNames(strconv.Itoa(nic.ID))
 	if err != nil {
 		return err
 	}

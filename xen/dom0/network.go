@@ -60,11 +60,11 @@ func networkOf(nic xlcfg.NIC) detour.Network {
 	return detour.Network{Bridge: nic.Bridge, VLANs: vlans}
 }
 
-// cardNames returns the names by which Holdfast knows the devices of a NIC: vifN.M, and vifN.M-emu if the NIC is also emulated.
+// nicNames returns the names by which Holdfast knows the devices of a NIC: vifN.M, and vifN.M-emu if the NIC is also emulated.
 //
 // Xen's scripts rename these devices if the NIC has a vifname. They get their first name back as an alternative name, which the kernel accepts wherever
 // it takes a name. The devices of plugs and tunnels can then be named after it: a vifname leaves no room for a prefix.
-func (d *domain) cardNames(number string) ([]string, error) {
+func (d *domain) nicNames(number string) ([]string, error) {
 	vifname, err := d.optional(fmt.Sprintf("%s/vif/%s/vifname", d.devices(), number))
 	if err != nil {
 		return nil, err
@@ -74,11 +74,11 @@ func (d *domain) cardNames(number string) ([]string, error) {
 		return nil, err
 	}
 	if vifname != "" {
-		vifname += emulatedCard
+		vifname += emulatedNIC
 	}
-	switch err := restoreName(name+emulatedCard, vifname); {
+	switch err := restoreName(name+emulatedNIC, vifname); {
 	case err == nil:
-		return []string{name, name + emulatedCard}, nil
+		return []string{name, name + emulatedNIC}, nil
 	case errors.As(err, &netlink.LinkNotFoundError{}): // only a guest with a device model has it
 		return []string{name}, nil
 	default:
@@ -115,7 +115,7 @@ func (d *domain) joinVLANs(definition hypervisor.Definition) error {
 }
 
 func (d *domain) setVLANs(nic int, vlans vlan.Set) error {
-	names, err := d.cardNames(strconv.Itoa(nic))
+	names, err := d.nicNames(strconv.Itoa(nic))
 	if err != nil {
 		return err
 	}
@@ -127,9 +127,9 @@ func (d *domain) setVLANs(nic int, vlans vlan.Set) error {
 		if !netdev.FiltersVLANs(bridge) {
 			continue // Screen refuses this for new guests
 		}
-		card, err := netlink.LinkByName(name)
+		guestNIC, err := netlink.LinkByName(name)
 		if err == nil {
-			err = netdev.SetVLANs(card, vlans)
+			err = netdev.SetVLANs(guestNIC, vlans)
 		}
 		if err == nil {
 			err = netdev.ExtendTrunk(bridge, vlans)

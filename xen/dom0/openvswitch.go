@@ -45,7 +45,7 @@ func bypassOn(config *openvswitch.Config, guest hypervisor.Definition) string {
 
 // inspectSwitchPort is inspectPort for a card that may be a port of Open vSwitch, and reports whether it is one.
 func inspectSwitchPort(nic *hypervisor.AttachedNIC, name string) (is bool, err error) {
-	card, err := netlink.LinkByName(name)
+	guestNIC, err := netlink.LinkByName(name)
 	if err != nil {
 		return false, err
 	}
@@ -53,7 +53,7 @@ func inspectSwitchPort(nic *hypervisor.AttachedNIC, name string) (is bool, err e
 	if err != nil {
 		return false, err
 	}
-	actual, is := config.NetworkOf(card.Attrs().Name)
+	actual, is := config.NetworkOf(guestNIC.Attrs().Name)
 	if !is {
 		return false, nil
 	}
@@ -66,8 +66,8 @@ func inspectSwitchPort(nic *hypervisor.AttachedNIC, name string) (is bool, err e
 	}
 	nic.DefaultBridge, nic.DefaultVLAN = means(xlcfg.NIC{}.WithDefaults(hostSettings()).Bridge), true
 
-	qdiscs, err := netlink.QdiscList(card)
-	switch mode := config.SpecialMode(card.Attrs().Name); {
+	qdiscs, err := netlink.QdiscList(guestNIC)
+	switch mode := config.SpecialMode(guestNIC.Attrs().Name); {
 	case mode != "":
 		nic.Unsupported = fmt.Sprintf("has a port with vlan_mode=%s, which bridge= cannot describe. Clear that", mode)
 	case slices.ContainsFunc(qdiscs, func(q netlink.Qdisc) bool { return q.Type() == "ingress" }): // the switch would delete it with the plug's filter

@@ -20,14 +20,14 @@ func watchLinks(folder string) *detour.Links {
 	return links
 }
 
-// cardOwners has the domain of each card with a plug, by the name of the card. It is not read from xenstore, which may hang.
-type cardOwners struct{ sync.Map }
+// nicOwners has the domain of each card with a plug, by the name of the card. It is not read from xenstore, which may hang.
+type nicOwners struct{ sync.Map }
 
 // forget comes before the toolstack takes the ports of a domain off their bridges.
-func (o *cardOwners) forget(d *domain) {
-	for card, owner := range o.Range {
+func (o *nicOwners) forget(d *domain) {
+	for nic, owner := range o.Range {
 		if owner.(*domain).number == d.number {
-			o.Delete(card)
+			o.Delete(nic)
 		}
 	}
 }
@@ -42,7 +42,7 @@ func (h *Dom0) RepairPorts() (hypervisor.PortRepair, error) {
 		result.Bypass = func(guest hypervisor.Definition) string { return bypassOn(config, guest) }
 	}
 	for _, d := range repair.Detached {
-		port := hypervisor.DetachedPort{Name: d.Names[0], VM: model.VMID(d.Tunnel / mostCards), Cause: d.Cause, Advice: d.Advice}
+		port := hypervisor.DetachedPort{Name: d.Names[0], VM: model.VMID(d.Tunnel / mostNICs), Cause: d.Cause, Advice: d.Advice}
 		for _, name := range d.Names {
 			if owner, found := h.owners.Load(name); found {
 				port.Guest = owner.(*domain).name

@@ -69,16 +69,16 @@ func TestRenamedCardIsFound(t *testing.T) {
 	spaces.Need(t)
 	host := spaces.Host(t, "hf-vifname")
 	spaces.Sh(t, "ip -n hf-vifname link add web0 type veth peer name guest")
-	var card netlink.Link
+	var nic netlink.Link
 	var first, again, found, absent error
 	host(func() {
 		first, again = restoreName("vif7.0", "web0"), restoreName("vif7.0", "web0")
 		absent = restoreName("vif7.0-emu", "web0-emu")
-		card, found = netlink.LinkByName("vif7.0")
+		nic, found = netlink.LinkByName("vif7.0")
 	})
 	require.NoError(t, first)
 	require.NoError(t, again)
 	require.NoError(t, found)
-	require.Equal(t, "web0", card.Attrs().Name)
+	require.Equal(t, "web0", nic.Attrs().Name)
 	require.ErrorAs(t, absent, &netlink.LinkNotFoundError{})
 }

@@ -30,7 +30,7 @@ func readNetworkTraffic(store nodeStore, id int, devices string) (map[string]hyp
 	traffic := map[string]hypervisor.Traffic{}
 	for _, n := range r.list(folder) {
 		name := cmp.Or(r.read(folder+"/"+n+"/vifname"), fmt.Sprintf("vif%d.%s", id, n))
-		for _, end := range []string{name, name + emulatedCard} {
+		for _, end := range []string{name, name + emulatedNIC} {
 			toGuest := readCounters(filepath.Join(devices, end, "statistics/tx_bytes"))
 			fromGuest := readCounters(filepath.Join(devices, end, "statistics/rx_bytes"))
 			if len(toGuest) == 1 && len(fromGuest) == 1 {

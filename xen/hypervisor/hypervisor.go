@@ -225,8 +225,8 @@ type Domain interface {
 	Destroy(ctx context.Context) error
 	// Traits tells what it is.
 	Traits() (Traits, error)
-	// Cards are its network cards, each with a plug in place: what it says waits. With an error come those that have one already.
-	Cards() ([]Card, error)
+	// NICs are its network cards, each with a plug in place: what it says waits. With an error come those that have one already.
+	NICs() ([]NIC, error)
 	Source() (Source, error)
 	Twin() (Twin, error)
 }
@@ -255,8 +255,8 @@ type Twin interface {
 	Close() error
 }
 
-// Card holds back what a guest says on one network card. Its methods may be called from several goroutines.
-type Card interface {
+// NIC holds back what a guest says on one network card. Its methods may be called from several goroutines.
+type NIC interface {
 	// Hold makes what comes from now on wait.
 	Hold() error
 	// Mark remembers the end of an epoch, if output waits at all. Release lets go what lies before the oldest mark, if there is one.

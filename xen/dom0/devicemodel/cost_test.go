@@ -72,14 +72,14 @@ func BenchmarkInstructions(b *testing.B) {
 		require.NoError(b, qemu.Wait())
 		return numberIn(b, profile, "summary")
 	}
-	for _, card := range []struct {
+	for _, nic := range []struct {
 		name    string
 		options []string
 	}{{"e1000", nil}, {"lean-e1000", leanE1000}} {
-		b.Run(card.name, func(b *testing.B) {
+		b.Run(nic.name, func(b *testing.B) {
 			const few, many = 5, 45
 			for b.Loop() {
-				b.ReportMetric((count(b, many, card.options)-count(b, few, card.options))/(many-few), "instructions")
+				b.ReportMetric((count(b, many, nic.options)-count(b, few, nic.options))/(many-few), "instructions")
 			}
 			b.ReportMetric(0, "ns/op")
 		})

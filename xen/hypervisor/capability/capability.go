@@ -135,9 +135,9 @@ func OfTwin(t hypervisor.Twin) Twin {
 	return Twin{t, as[hypervisor.Configurable](t), as[hypervisor.TransparentTwin](t), as[hypervisor.FeatureChecker](t)}
 }
 
-// FullCard has the optional method of hypervisor.Card, which package guestnet looks for in any kind of NIC.
-type FullCard interface {
-	hypervisor.Card
+// FullNIC has the optional method of hypervisor.Card, which package guestnet looks for in any kind of NIC.
+type FullNIC interface {
+	hypervisor.NIC
 	Marks() int
 }
 

@@ -14,10 +14,10 @@ import (
 // Only hardware has a permanent MAC address, so the NICs are made up.
 func TestNamesArePinned(t *testing.T) {
 	h, folder := Host{Folder: t.TempDir()}, t.TempDir()
-	pinned := func(name string, card byte, missing error) string {
+	pinned := func(name string, nic byte, missing error) string {
 		require.NoError(t, os.WriteFile(h.file("a1"), fmt.Appendf(nil, stanza, name, name, "169.254.208.1/24"), 0o600))
 		require.NoError(t, h.pinNames(folder, func(string) (netlink.Link, error) {
-			return &netlink.Device{LinkAttrs: netlink.LinkAttrs{PermHWAddr: net.HardwareAddr{2, 0, 0, 0, 0, card}}}, missing
+			return &netlink.Device{LinkAttrs: netlink.LinkAttrs{PermHWAddr: net.HardwareAddr{2, 0, 0, 0, 0, nic}}}, missing
 		}))
 		text, _ := os.ReadFile(filepath.Join(folder, "98-holdfast-a1.link"))
 		return string(text)

@@ -32,8 +32,8 @@ import (
 
 // own are the devices that belong to a card: its bridge and the tunnel's end. Their names begin as that of the card's plug does, which sweeps them away when the
 // domain is gone.
-func own(card string) (bridge, tunnel string) {
-	name := "hf" + strings.TrimSuffix(strings.TrimPrefix(card, "vif"), "-emu")
+func own(nic string) (bridge, tunnel string) {
+	name := "hf" + strings.TrimSuffix(strings.TrimPrefix(nic, "vif"), "-emu")
 	return name + "b", name + "t"
 }
 
@@ -44,8 +44,8 @@ func isDetour(device netlink.Link) bool { return detourName.MatchString(device.A
 
 // Home returns the device of which a card is a port, and the card's VLANs if that filters them. For a card that is led elsewhere it returns those to which
 // it will come back. The device is nil if there is none. For Open vSwitch it is the bridge's own device, without VLANs.
-func Home(card string) (bridge netlink.Link, vlans vlan.Set, err error) {
-	link, err := netlink.LinkByName(card)
+func Home(nic string) (bridge netlink.Link, vlans vlan.Set, err error) {
+	link, err := netlink.LinkByName(nic)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -60,7 +60,7 @@ func Home(card string) (bridge netlink.Link, vlans vlan.Set, err error) {
 		bridge, err = switchOf(link)
 		return bridge, nil, err
 	}
-	if name, _ := own(card); bridge.Attrs().Name == name {
+	if name, _ := own(nic); bridge.Attrs().Name == name {
 		return remembered(bridge)
 	}
 	vlans, err = vlansOn(bridge, link)
@@ -97,28 +97,28 @@ func vlansOn(bridge, device netlink.Link) (vlan.Set, error) {
 }
 
 // Lead leads a card's traffic through a tunnel. One that is there with other ends is replaced.
-func Lead(card string, t tunnel.Tunnel) error { return new(Links).Lead(card, t) }
+func Lead(nic string, t tunnel.Tunnel) error { return new(Links).Lead(nic, t) }
 
 // Lead is like the function Lead, and also works for a card whose Linux bridge was deleted.
-func (l *Links) Lead(card string, t tunnel.Tunnel) error {
+func (l *Links) Lead(nic string, t tunnel.Tunnel) error {
 	moving.RLock()
 	defer moving.RUnlock()
-	if err := l.lead(card, t); err != nil {
-		return fmt.Errorf("redirect the traffic of %s through the other host: %w", card, err)
+	if err := l.lead(nic, t); err != nil {
+		return fmt.Errorf("redirect the traffic of %s through the other host: %w", nic, err)
 	}
 	return nil
 }
 
 // home is Home, with a stand-in for a Linux bridge that was deleted.
-func (l *Links) home(card string) (netlink.Link, vlan.Set, error) {
-	link, err := netlink.LinkByName(card)
+func (l *Links) home(nic string) (netlink.Link, vlan.Set, error) {
+	link, err := netlink.LinkByName(nic)
 	if err != nil {
 		return nil, nil, err
 	}
 	l.mu.Lock()
 	p := l.history.Ports[link.Attrs().Name]
 	l.mu.Unlock()
-	home, vlans, err := Home(card)
+	home, vlans, err := Home(nic)
 	if home != nil && !p.Attaching || p.Index != link.Attrs().Index || p.Switch != nil {
 		return home, vlans, err
 	}
@@ -130,8 +130,8 @@ func (l *Links) home(card string) (netlink.Link, vlan.Set, error) {
 	return standIn, p.VLANs.set(), netdev.SetDormant(link, false) // a repair may have been interrupted
 }
 
-func (l *Links) lead(card string, t tunnel.Tunnel) error {
-	home, vlans, err := l.home(card)
+func (l *Links) lead(nic string, t tunnel.Tunnel) error {
+	home, vlans, err := l.home(nic)
 	if err != nil {
 		return err
 	}
@@ -141,7 +141,7 @@ func (l *Links) lead(card string, t tunnel.Tunnel) error {
 	if home.Attrs().Name == xlcfg.Disconnected {
 		return nil // a bridge of its own would be up, and connect the guest to dom0
 	}
-	name, end := own(card)
+	name, end := own(nic)
 	detour, err := netlink.LinkByName(name)
 	if err != nil {
 		attributes := netlink.NewLinkAttrs()
@@ -159,7 +159,7 @@ func (l *Links) lead(card string, t tunnel.Tunnel) error {
 	if _, _, err := t.Open(end, detour); err != nil {
 		return err
 	}
-	link, err := netlink.LinkByName(card)
+	link, err := netlink.LinkByName(nic)
 	if err == nil && !netdev.IsLinuxBridge(home) && link.Attrs().MasterIndex != detour.Attrs().Index {
 		err = openvswitch.Suspend(link.Attrs().Name)
 	}
@@ -170,26 +170,26 @@ func (l *Links) lead(card string, t tunnel.Tunnel) error {
 }
 
 // Back leads a card's traffic to this host's own network again. It does nothing if it goes there.
-func Back(card string) error {
-	name, end := own(card)
+func Back(nic string) error {
+	name, end := own(nic)
 	detour, err := netlink.LinkByName(name)
 	if err != nil {
 		return nil // there is no detour
 	}
 	moving.RLock()
 	defer moving.RUnlock()
-	err = back(card, detour)
+	err = back(nic, detour)
 	if err == nil {
 		err = remove(end, name)
 	}
 	if err != nil {
-		return fmt.Errorf("return the traffic of %s to this host's network: %w", card, err)
+		return fmt.Errorf("return the traffic of %s to this host's network: %w", nic, err)
 	}
 	return nil
 }
 
 // back makes the card, and the emulated one that belongs to it, a port of its old bridge.
-func back(card string, detour netlink.Link) error {
+func back(nic string, detour netlink.Link) error {
 	bridge, vlans, err := remembered(detour)
 	if err != nil {
 		return err
@@ -200,8 +200,8 @@ func back(card string, detour netlink.Link) error {
 	if loses, err := losesVLANs(detour, bridge); loses || err != nil {
 		return err // the card is left without a bridge, which Repair reports and ends when it can
 	}
-	card = strings.TrimSuffix(card, "-emu")
-	for _, name := range []string{card, card + "-emu"} {
+	nic = strings.TrimSuffix(nic, "-emu")
+	for _, name := range []string{nic, nic + "-emu"} {
 		link, err := netlink.LinkByName(name)
 		if err != nil {
 			continue // the guest has no such card

@@ -14,25 +14,25 @@ import (
 
 // switchOf returns the own device of the Open vSwitch bridge of which a card is a port, or nil. The kernel cannot tell, because all
 // those bridges share one datapath.
-func switchOf(card netlink.Link) (netlink.Link, error) {
+func switchOf(nic netlink.Link) (netlink.Link, error) {
 	config, err := openvswitch.Read()
 	if err != nil {
 		return nil, err
 	}
-	if network, found := config.NetworkOf(card.Attrs().Name); found {
+	if network, found := config.NetworkOf(nic.Attrs().Name); found {
 		return netlink.LinkByName(network.Bridge)
 	}
 	return nil, nil
 }
 
 // resume gives a card back to Open vSwitch. It also completes an earlier attempt.
-func resume(card, detour netlink.Link) error {
-	if card.Attrs().MasterIndex == detour.Attrs().Index {
-		if err := netlink.LinkSetNoMaster(card); err != nil {
+func resume(nic, detour netlink.Link) error {
+	if nic.Attrs().MasterIndex == detour.Attrs().Index {
+		if err := netlink.LinkSetNoMaster(nic); err != nil {
 			return err
 		}
 	}
-	return openvswitch.Resume(card.Attrs().Name)
+	return openvswitch.Resume(nic.Attrs().Name)
 }
 
 // carryOnSwitch makes the end of a tunnel a port of Open vSwitch, with the VLANs that the card has there.

@@ -26,15 +26,15 @@ type Record struct {
 }
 
 // NewRecord begins to keep what the guest on a card answers.
-func NewRecord(card string) (*Record, error) {
-	link, err := netlink.LinkByName(card)
+func NewRecord(nic string) (*Record, error) {
+	link, err := netlink.LinkByName(nic)
 	if err != nil {
 		return nil, err
 	}
 	// The kernel counts more than half a KiB for each frame, and doubles this: so Take leaves none behind that would get old.
 	socket, err := open(link.Attrs().Index, fromGuest, mostAnswers<<8)
 	if err != nil {
-		return nil, fmt.Errorf("capture the guest's replies on %s: %w", card, err)
+		return nil, fmt.Errorf("capture the guest's replies on %s: %w", nic, err)
 	}
 	return &Record{socket: socket, batch: nonblock.NewBatch(answersPerCall, head+largest)}, nil
 }
@@ -84,7 +84,7 @@ func (r *Record) Take() (frames [][]byte) {
 func (r *Record) Close() error { return unix.Close(r.socket) }
 
 // turn has what is sent to a tunnel's end enter this host by a card instead, as if its guest had sent it. So it passes the card's plug and firewall.
-func turn(end, card netlink.Link) error {
+func turn(end, nic netlink.Link) error {
 	err := netlink.QdiscAdd(&netlink.Clsact{QdiscAttrs: netlink.QdiscAttrs{
 		LinkIndex: end.Attrs().Index, Handle: netlink.MakeHandle(0xffff, 0), Parent: netlink.HANDLE_CLSACT,
 	}})
@@ -92,7 +92,7 @@ func turn(end, card netlink.Link) error {
 		return err
 	}
 	return lead(end, &netlink.MirredAction{
-		ActionAttrs: netlink.ActionAttrs{Action: netlink.TC_ACT_STOLEN}, MirredAction: netlink.TCA_INGRESS_REDIR, Ifindex: card.Attrs().Index,
+		ActionAttrs: netlink.ActionAttrs{Action: netlink.TC_ACT_STOLEN}, MirredAction: netlink.TCA_INGRESS_REDIR, Ifindex: nic.Attrs().Index,
 	})
 }
 

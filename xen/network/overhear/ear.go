@@ -47,10 +47,10 @@ const inlets = "hfy"
 func New(guest net.HardwareAddr) *Ear { return &Ear{guest: guest, tunnel: -1, bridge: -1} }
 
 // Listen begins to listen to a tunnel for what clients ask a guest, whose twin has that card.
-func Listen(t tunnel.Tunnel, card string, guest net.HardwareAddr) (*Ear, error) {
-	twin, err := netlink.LinkByName(card)
+func Listen(t tunnel.Tunnel, nic string, guest net.HardwareAddr) (*Ear, error) {
+	twin, err := netlink.LinkByName(nic)
 	if err != nil {
-		return nil, fmt.Errorf("receive mirrored packets on %s: %w", card, err)
+		return nil, fmt.Errorf("receive mirrored packets on %s: %w", nic, err)
 	}
 	e := New(guest)
 	e.end = inlet(t.Number)
@@ -135,8 +135,8 @@ func (e *Ear) take(socket int, wanted func(frame []byte, device int) bool) {
 
 // Repeat asks the guest on a card again, and returns how much that was. Its clients get again what it said before its checkpoint. done is false as long as
 // nobody listens there.
-func (e *Ear) Repeat(card string, said [][]byte) (questions int, done bool, err error) {
-	link, err := netlink.LinkByName(card)
+func (e *Ear) Repeat(nic string, said [][]byte) (questions int, done bool, err error) {
+	link, err := netlink.LinkByName(nic)
 	if err != nil {
 		return 0, false, err
 	}
@@ -155,7 +155,7 @@ func (e *Ear) Repeat(card string, said [][]byte) (questions int, done bool, err 
 	to := &unix.SockaddrLinklayer{Ifindex: link.Attrs().Index, Halen: uint8(len(e.guest))}
 	for _, frame := range e.heard {
 		if err := unix.Sendto(s, frame, 0, to); err != nil {
-			return 0, true, fmt.Errorf("replay packets to the guest on %s: %w", card, err)
+			return 0, true, fmt.Errorf("replay packets to the guest on %s: %w", nic, err)
 		}
 	}
 	return len(e.heard), true, nil

@@ -34,8 +34,8 @@ func serve(t *testing.T, address string) {
 }
 
 // listen returns a socket with all that comes to a card.
-func listen(t *testing.T, card string) int {
-	link, err := net.InterfaceByName(card)
+func listen(t *testing.T, nic string) int {
+	link, err := net.InterfaceByName(nic)
 	if err != nil {
 		t.Error(err)
 		return -1

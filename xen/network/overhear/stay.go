@@ -15,10 +15,10 @@ import (
 
 // Stay listens at the door until a guest that goes on here has connected its card. Its bridge drops what comes for it then, and its clients would wait until their
 // network stacks repeat that: each time twice as long as before.
-func (e *Ear) Stay(card string) error {
-	link, err := netlink.LinkByName(card)
+func (e *Ear) Stay(nic string) error {
+	link, err := netlink.LinkByName(nic)
 	if err != nil {
-		return fmt.Errorf("capture packets for %s: %w", card, err)
+		return fmt.Errorf("capture packets for %s: %w", nic, err)
 	}
 	return e.stay(link)
 }
@@ -32,8 +32,8 @@ func (e *Ear) Leave() (err error) {
 	return err
 }
 
-func (e *Ear) stay(card netlink.Link) error {
-	bridge := card.Attrs().MasterIndex
+func (e *Ear) stay(nic netlink.Link) error {
+	bridge := nic.Attrs().MasterIndex
 	if e.bridge >= 0 || bridge == 0 {
 		return nil // it does already, or the card is routed
 	}
@@ -54,9 +54,9 @@ func (e *Ear) stay(card netlink.Link) error {
 			return fmt.Errorf("list the bridge ports that can reach a guest: %w", err)
 		}
 	}
-	own := ports[card.Attrs().Index].VLANs.PVID()
+	own := ports[nic.Attrs().Index].VLANs.PVID()
 	for _, l := range links {
-		if a := l.Attrs(); a.MasterIndex == bridge && a.Index != card.Attrs().Index && ports[a.Index].VLANs.PVID() == own {
+		if a := l.Attrs(); a.MasterIndex == bridge && a.Index != nic.Attrs().Index && ports[a.Index].VLANs.PVID() == own {
 			e.ports = append(e.ports, a.Index)
 		}
 	}

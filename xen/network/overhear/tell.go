@@ -32,20 +32,20 @@ const (
 )
 
 // outlet is the name of the tunnel's end that belongs to a card. It begins as that of the card's plug does, which sweeps it away when the domain is gone.
-func outlet(card string) string {
-	return "hf" + strings.TrimSuffix(strings.TrimPrefix(card, "vif"), "-emu") + "o"
+func outlet(nic string) string {
+	return "hf" + strings.TrimSuffix(strings.TrimPrefix(nic, "vif"), "-emu") + "o"
 }
 
 // Tell has the other end of a tunnel hear what clients ask the guest on a card. The card has its plug.
-func Tell(card string, t tunnel.Tunnel) error {
-	if err := tell(card, t); err != nil {
-		return fmt.Errorf("mirror the packets on %s to the other host: %w", card, err)
+func Tell(nic string, t tunnel.Tunnel) error {
+	if err := tell(nic, t); err != nil {
+		return fmt.Errorf("mirror the packets on %s to the other host: %w", nic, err)
 	}
 	return nil
 }
 
-func tell(card string, t tunnel.Tunnel) error {
-	guest, err := netlink.LinkByName(card)
+func tell(nic string, t tunnel.Tunnel) error {
+	guest, err := netlink.LinkByName(nic)
 	if err != nil {
 		return err
 	}
@@ -56,7 +56,7 @@ func tell(card string, t tunnel.Tunnel) error {
 	if !slices.ContainsFunc(disciplines, func(q netlink.Qdisc) bool { return q.Type() == "clsact" }) {
 		return nil // an earlier version made the plug, which has no room for this
 	}
-	end, _, err := t.Open(outlet(card), nil)
+	end, _, err := t.Open(outlet(nic), nil)
 	if err != nil {
 		return err
 	}
@@ -83,13 +83,13 @@ func lead(device netlink.Link, action netlink.Action) error {
 }
 
 // Quiet ends Tell. It does nothing without it.
-func Quiet(card string) error {
-	end, err := netlink.LinkByName(outlet(card))
+func Quiet(nic string) error {
+	end, err := netlink.LinkByName(outlet(nic))
 	if err != nil {
 		return nil // nobody listens
 	}
 	if err := netlink.LinkDel(end); err != nil { // its filters go nowhere then, and Tell replaces them
-		return fmt.Errorf("stop mirroring the packets on %s: %w", card, err)
+		return fmt.Errorf("stop mirroring the packets on %s: %w", nic, err)
 	}
 	return nil
 }

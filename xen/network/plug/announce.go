@@ -47,17 +47,17 @@ func (p *Plug) Announce() error {
 	defer p.announcer.mu.Unlock()
 	if err := p.announce(); err != nil {
 		p.announcer.reset() // the next attempt inherits no socket and no device
-		return fmt.Errorf("announce %s: %w", p.card, err)
+		return fmt.Errorf("announce %s: %w", p.nic, err)
 	}
 	return nil
 }
 
 func (p *Plug) announce() error {
 	a := &p.announcer
-	if err := a.refresh(p.card); err != nil {
+	if err := a.refresh(p.nic); err != nil {
 		return err
 	}
-	card, bridge, socket := a.card, a.bridge, a.packets
+	nic, bridge, socket := a.nic, a.bridge, a.packets
 	if bridge == nil || bridge.Attrs().Name == xlcfg.Disconnected || len(p.guest) != 6 {
 		return nil // routed, disconnected, or without an address: there is no switch that could learn
 	}
@@ -66,7 +66,7 @@ func (p *Plug) announce() error {
 		if err != nil {
 			return err
 		}
-		return config.Inject(card.Attrs().Name, announcement(p.guest))
+		return config.Inject(nic.Attrs().Name, announcement(p.guest))
 	}
 	if netdev.FiltersVLANs(bridge) {
 		return a.announceOnUplinks(p.guest)
@@ -86,26 +86,26 @@ func (a *announcer) announceOnUplinks(guest net.HardwareAddr) error {
 	if err != nil {
 		return err
 	}
-	card := a.card.Attrs()
+	nic := a.nic.Attrs()
 	var used map[uint16]bool
-	if len(ports[card.Index].VLANs) > 2*vlansPerTurn {
-		used, err = usedVLANs(a.card, guest)
+	if len(ports[nic.Index].VLANs) > 2*vlansPerTurn {
+		used, err = usedVLANs(a.nic, guest)
 	}
 	frame, earlier := announcement(guest), a.schedules
 	a.schedules = map[int]*schedule{} // an uplink that stops forwarding starts anew
 	for _, link := range links {
 		index := link.Attrs().Index
-		if link.Attrs().MasterIndex != card.MasterIndex || !netdev.IsUplink(link) || !ports[index].Forwarding {
+		if link.Attrs().MasterIndex != nic.MasterIndex || !netdev.IsUplink(link) || !ports[index].Forwarding {
 			continue
 		}
 		var carried vlan.Set
-		for _, own := range ports[card.Index].VLANs {
+		for _, own := range ports[nic.Index].VLANs {
 			if m, carries := ports[index].VLANs.Find(own.ID); carries {
 				carried = append(carried, m)
 			}
 		}
 		a.schedules[index] = cmp.Or(earlier[index], &schedule{})
-		err = errors.Join(err, a.schedules[index].run(carried, ports[card.Index].VLANs.PVID(), used, func(m vlan.Member) error {
+		err = errors.Join(err, a.schedules[index].run(carried, ports[nic.Index].VLANs.PVID(), used, func(m vlan.Member) error {
 			if m.Untagged {
 				return send(a.packets, link, frame)
 			}
@@ -116,8 +116,8 @@ func (a *announcer) announceOnUplinks(guest net.HardwareAddr) error {
 }
 
 // usedVLANs returns those in which the bridge has recently seen a frame from the guest.
-func usedVLANs(card netlink.Link, guest net.HardwareAddr) (map[uint16]bool, error) {
-	entries, err := netlink.NeighList(card.Attrs().Index, unix.AF_BRIDGE)
+func usedVLANs(nic netlink.Link, guest net.HardwareAddr) (map[uint16]bool, error) {
+	entries, err := netlink.NeighList(nic.Attrs().Index, unix.AF_BRIDGE)
 	if errors.Is(err, netlink.ErrDumpInterrupted) { // what is missing has its turn with the unused ones
 		err = nil
 	}

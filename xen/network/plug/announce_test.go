@@ -34,7 +34,7 @@ $vlan add dev cable vid 30-32; $vlan add dev cable vid 31 pvid`)
 	var learned []string
 	require.Eventually(t, func() bool { // the ports take a moment until they forward
 		host(func() {
-			if err := (&Plug{card: "vif7.0", guest: guest}).Announce(); err != nil {
+			if err := (&Plug{nic: "vif7.0", guest: guest}).Announce(); err != nil {
 				t.Error(err)
 			}
 		})
@@ -61,7 +61,7 @@ for n in 0 1; do
 	$ip link add lan$n type veth peer name cable$n
 	$ip link set lan$n up master xenbr$n; $ip link set cable$n up master switch
 done`)
-	p := &Plug{card: "vif7.0", guest: net.HardwareAddr{0, 0x16, 0x3e, 0, 0, 7}}
+	p := &Plug{nic: "vif7.0", guest: net.HardwareAddr{0, 0x16, 0x3e, 0, 0, 7}}
 	defer p.announcer.close()
 	for _, n := range []string{"0", "1"} {
 		spaces.Sh(t, "ip -n hf-follow link set vif7.0 master xenbr"+n)
@@ -90,7 +90,7 @@ for port in lan cable vif7.0; do $bridge vlan add dev $port vid 2-500; done`)
 		return strings.Count(spaces.Sh(t, "bridge -n hf-many link"), "state forwarding") == 3
 	}, time.Minute, 50*time.Millisecond)
 	spaces.Sh(t, "bridge -n hf-many fdb add 00:16:3e:00:00:07 dev vif7.0 vlan 400 master static")
-	p := &Plug{card: "vif7.0", guest: net.HardwareAddr{0, 0x16, 0x3e, 0, 0, 7}}
+	p := &Plug{nic: "vif7.0", guest: net.HardwareAddr{0, 0x16, 0x3e, 0, 0, 7}}
 	defer p.announcer.close()
 	announce := func(want int) (learned string) {
 		spaces.Sh(t, "ip -n hf-many link set switch type bridge fdb_flush")

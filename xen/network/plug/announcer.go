@@ -16,7 +16,7 @@ type announcer struct {
 	open, closed bool
 	packets      int          // an AF_PACKET socket that receives nothing
 	changes      int          // a netlink socket for notifications about devices
-	card         netlink.Link // nil: it has to be looked up
+	nic          netlink.Link // nil: it has to be looked up
 	bridge       netlink.Link // nil: the card is routed
 
 	schedules map[int]*schedule // by the index of the uplink; they outlast a reset
@@ -32,16 +32,16 @@ func (a *announcer) refresh(name string) error {
 			return err
 		}
 	}
-	if changed := a.drainChanges(); !changed && a.card != nil {
+	if changed := a.drainChanges(); !changed && a.nic != nil {
 		return nil
 	}
-	a.card, a.bridge = nil, nil
-	card, err := netlink.LinkByName(name)
-	if err == nil && card.Attrs().MasterIndex != 0 {
-		a.bridge, err = netlink.LinkByIndex(card.Attrs().MasterIndex)
+	a.nic, a.bridge = nil, nil
+	nic, err := netlink.LinkByName(name)
+	if err == nil && nic.Attrs().MasterIndex != 0 {
+		a.bridge, err = netlink.LinkByIndex(nic.Attrs().MasterIndex)
 	}
 	if err == nil {
-		a.card = card
+		a.nic = nic
 	}
 	return err
 }
@@ -78,7 +78,7 @@ func (a *announcer) reset() {
 	if a.open {
 		_, _ = unix.Close(a.packets), unix.Close(a.changes)
 	}
-	a.open, a.card = false, nil
+	a.open, a.nic = false, nil
 }
 
 func (a *announcer) close() {

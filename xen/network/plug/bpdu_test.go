@@ -163,7 +163,7 @@ tc -n hf-bpdu-a filter add dev vif7.0 ingress protocol all u32 match u32 0 0 act
 		onOneCPU(t)
 		queue, err := netlink.LinkByName("hf7.0")
 		require.NoError(t, err)
-		p := &Plug{card: "vif7.0", queue: queue}
+		p := &Plug{nic: "vif7.0", queue: queue}
 		check := func(port int) {
 			for _, drop := range []bool{false, true, true, false} { // the second time is that of a new daemon
 				require.NoError(t, p.DropBPDUs(drop))

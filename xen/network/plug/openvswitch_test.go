@@ -17,11 +17,11 @@ func TestEntranceSurvivesARestartOfOpenVSwitch(t *testing.T) {
 ovs-vsctl add-port sw0 vif7.0 -- add-port sw0 other
 tc qdisc add dev other ingress`)
 	h.Do(func() error {
-		card, err := netlink.LinkByName("vif7.0")
+		nic, err := netlink.LinkByName("vif7.0")
 		if err != nil {
 			return err
 		}
-		return netlink.QdiscAdd(ingress(card))
+		return netlink.QdiscAdd(ingress(nic))
 	})
 	h.Sh("tc filter add dev vif7.0 ingress prio 1 u32 match u32 0 0 action mirred egress redirect dev lo")
 	h.Restart()

@@ -33,7 +33,7 @@ import (
 
 // Plug is the plug of one network card. Its orders may come from several goroutines.
 type Plug struct {
-	card  string           // the card's end in dom0
+	nic   string           // the card's end in dom0
 	index int              // of that
 	guest net.HardwareAddr // the guest's own end
 	queue netlink.Link
@@ -61,20 +61,20 @@ type Plug struct {
 
 // Insert puts a plug between a guest's card and the rest of the network; what the guest says waits from then on. An earlier
 // one in its place goes on as it is. guest is the address of the guest's own end.
-func Insert(card string, guest net.HardwareAddr) (*Plug, error) {
-	p := &Plug{card: card, guest: guest}
+func Insert(nic string, guest net.HardwareAddr) (*Plug, error) {
+	p := &Plug{nic: nic, guest: guest}
 	if err := p.insert(); err != nil {
 		p.hangUp()
-		return nil, fmt.Errorf("plug for %s: %w", card, err)
+		return nil, fmt.Errorf("plug for %s: %w", nic, err)
 	}
 	return p, nil
 }
 
 // queueName is the name of the device whose queue is the plug. Those of Linux have up to 15 letters.
-func queueName(card string) string { return "hf" + strings.TrimPrefix(card, "vif") }
+func queueName(nic string) string { return "hf" + strings.TrimPrefix(nic, "vif") }
 
 func (p *Plug) insert() error {
-	guest, err := netlink.LinkByName(p.card)
+	guest, err := netlink.LinkByName(p.nic)
 	if err != nil {
 		return err
 	}
@@ -87,7 +87,7 @@ func (p *Plug) insert() error {
 		return err
 	}
 	p.qdiscs.socket = os.NewFile(uintptr(socket), "netlink")
-	name, earlier := queueName(p.card), true
+	name, earlier := queueName(p.nic), true
 	if p.queue, err = netlink.LinkByName(name); err != nil {
 		earlier = false
 		attributes := netlink.NewLinkAttrs()
@@ -163,7 +163,7 @@ func (p *Plug) locked(what string, do func() error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err := do(); err != nil {
-		return fmt.Errorf("plug of %s: %s: %w", p.card, what, err)
+		return fmt.Errorf("plug of %s: %s: %w", p.nic, what, err)
 	}
 	return nil
 }
@@ -234,13 +234,13 @@ func (p *Plug) Shut() error {
 // Remove takes the plug away. The card may be gone, or go on without it.
 func (p *Plug) Remove() error {
 	defer p.hangUp()
-	if guest, err := netlink.LinkByName(p.card); err == nil {
+	if guest, err := netlink.LinkByName(p.nic); err == nil {
 		if err := netlink.QdiscDel(ingress(guest)); err != nil {
-			return fmt.Errorf("plug of %s: bypass it: %w", p.card, err)
+			return fmt.Errorf("plug of %s: bypass it: %w", p.nic, err)
 		}
 	}
 	if err := netlink.LinkDel(p.queue); err != nil && !errors.Is(err, unix.ENODEV) { // Sweep may have been here
-		return fmt.Errorf("plug of %s: remove: %w", p.card, err)
+		return fmt.Errorf("plug of %s: remove: %w", p.nic, err)
 	}
 	return nil
 }

@@ -26,7 +26,7 @@ func (p *Plug) ThinAcks(on bool) error {
 			if _, missing := netlink.LinkByIndex(p.index); errors.As(missing, &netlink.LinkNotFoundError{}) {
 				return nil // the card was unplugged
 			}
-			return fmt.Errorf("plug of %s: %w", p.card, err)
+			return fmt.Errorf("plug of %s: %w", p.nic, err)
 		}
 	}
 	p.mu.Lock()

@@ -23,7 +23,7 @@ type upload struct {
 
 // beginUpload sends the client's SYN. exit is the device at which the guest's packets arrive after the queue.
 func (w *wire) beginUpload(p *Plug, exit string) *upload {
-	card, err := netlink.LinkByName("vif7.0")
+	nic, err := netlink.LinkByName("vif7.0")
 	require.NoError(w, err)
 	after, err := net.InterfaceByName(exit)
 	require.NoError(w, err)
@@ -35,7 +35,7 @@ func (w *wire) beginUpload(p *Plug, exit string) *upload {
 		{OptionType: layers.TCPOptionKindTimestamps, OptionData: make([]byte, 8)}, {OptionType: layers.TCPOptionKindNop},
 		{OptionType: layers.TCPOptionKindWindowScale, OptionData: []byte{7}},
 	}
-	require.NoError(w, send(w.out, card, u.frame(&layers.TCP{SrcPort: 40000, DstPort: 80, SYN: true, Window: 64240, Options: options})))
+	require.NoError(w, send(w.out, nic, u.frame(&layers.TCP{SrcPort: 40000, DstPort: 80, SYN: true, Window: 64240, Options: options})))
 	require.NoError(w, p.Mark())
 	require.NoError(w, p.Release())
 	return u
@@ -135,7 +135,7 @@ tc -n hf-thinned filter add dev vif7.0 ingress u32 match u32 0 0 action mirred e
 			return found
 		}
 		model, _ := newModel(2)
-		p := &Plug{card: "vif7.0", index: link("vif7.0").Attrs().Index, queue: link("queue"), buffer: *model}
+		p := &Plug{nic: "vif7.0", index: link("vif7.0").Attrs().Index, queue: link("queue"), buffer: *model}
 		var err error
 		p.bell, err = newBell(p.index)
 		require.NoError(t, err)

@@ -17,7 +17,7 @@ func (p *Plug) Verify() (bypassed bool, err error) {
 	guest := p.device()
 	filters, err := netlink.FilterList(guest, netlink.HANDLE_MIN_INGRESS)
 	if err != nil {
-		return false, fmt.Errorf("plug of %s: list its filters: %w", p.card, err)
+		return false, fmt.Errorf("plug of %s: list its filters: %w", p.nic, err)
 	}
 	if slices.ContainsFunc(filters, p.leadsHere) {
 		return false, nil
@@ -26,7 +26,7 @@ func (p *Plug) Verify() (bypassed bool, err error) {
 	case errors.Is(err, unix.ENODEV): // the card is gone, and its filter with it
 		return false, nil
 	case err != nil:
-		return true, fmt.Errorf("plug of %s: %w", p.card, err)
+		return true, fmt.Errorf("plug of %s: %w", p.nic, err)
 	}
 	return true, nil
 }

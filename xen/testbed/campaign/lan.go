@@ -95,28 +95,28 @@ func (h hypervisorOf) Connected([]hypervisor.Definition) (carrier bool, _ error)
 	return carrier, nil
 }
 
-// card is a guest's NIC, which tells the checks of redirections.
-type card struct {
-	*memory.Card
+// nic is a guest's NIC, which tells the checks of redirections.
+type nic struct {
+	*memory.NIC
 	g *guest
 }
 
-func (d domain) Cards() ([]hypervisor.Card, error) {
-	cards, err := d.Domain.Cards()
-	for i, c := range cards {
-		cards[i] = card{c.(*memory.Card), d.g}
+func (d domain) NICs() ([]hypervisor.NIC, error) {
+	nics, err := d.Domain.NICs()
+	for i, c := range nics {
+		nics[i] = nic{c.(*memory.NIC), d.g}
 	}
-	return cards, err
+	return nics, err
 }
 
-func (c card) Lead(t hypervisor.Tunnel) error {
+func (c nic) Lead(t hypervisor.Tunnel) error {
 	c.g.m.w.locked(func() { c.g.m.w.checkRedirection(c.g) })
-	return c.Card.Lead(t)
+	return c.NIC.Lead(t)
 }
 
-func (c card) Back() error {
+func (c nic) Back() error {
 	c.g.m.w.locked(func() { c.g.redirected = false })
-	return c.Card.Back()
+	return c.NIC.Back()
 }
 
 // probeWire is a daemon's packet socket.

@@ -294,22 +294,22 @@ func refused(h *host) {
 }
 
 func marks(h *host) {
-	cards, err := h.boot().Cards()
+	nics, err := h.boot().NICs()
 	require.NoError(h, err)
-	require.NotEmpty(h, cards)
-	card, limit := cards[0], 1
-	if full, is := card.(capability.FullCard); is {
+	require.NotEmpty(h, nics)
+	nic, limit := nics[0], 1
+	if full, is := nic.(capability.FullNIC); is {
 		limit = full.Marks()
 	}
-	require.NoError(h, card.Hold())
+	require.NoError(h, nic.Hold())
 	for range limit {
-		require.NoError(h, card.Mark())
+		require.NoError(h, nic.Mark())
 	}
-	require.Error(h, card.Mark())
-	require.NoError(h, card.Release())
-	require.NoError(h, card.Mark(), "a release makes room")
-	require.NoError(h, card.Pass())
+	require.Error(h, nic.Mark())
+	require.NoError(h, nic.Release())
+	require.NoError(h, nic.Mark(), "a release makes room")
+	require.NoError(h, nic.Pass())
 	for range limit + 1 {
-		require.NoError(h, card.Mark(), "output that passes is not marked")
+		require.NoError(h, nic.Mark(), "output that passes is not marked")
 	}
 }

@@ -84,11 +84,11 @@ type domain struct {
 
 var errMoved = errors.New("the benchmark's guests cannot change hosts")
 
-func (d *domain) Cards() ([]hypervisor.Card, error) {
+func (d *domain) NICs() ([]hypervisor.NIC, error) {
 	if d.guest == nil {
-		return d.Domain.Cards()
+		return d.Domain.NICs()
 	}
-	return []hypervisor.Card{d.guest.plug}, d.guest.plug.Hold()
+	return []hypervisor.NIC{d.guest.plug}, d.guest.plug.Hold()
 }
 
 func (d *domain) Source() (hypervisor.Source, error) {

@@ -202,11 +202,11 @@ func (h domainHandle) DiskProperties() (map[string]hypervisor.DiskProperties, er
 	return map[string]hypervisor.DiskProperties{diskName: {SectorSize: 512, WriteThrough: h.d.vm.spec.WriteThrough}}, h.p.touch()
 }
 
-func (h domainHandle) Cards() ([]hypervisor.Card, error) {
+func (h domainHandle) NICs() ([]hypervisor.NIC, error) {
 	if err := h.set(h.d.nic.insertPlug); err != nil {
 		return nil, err
 	}
-	return []hypervisor.Card{&card{domainHandle: h}}, nil
+	return []hypervisor.NIC{&nicHandle{domainHandle: h}}, nil
 }
 
 func (h domainHandle) Source() (hypervisor.Source, error) {

@@ -89,13 +89,13 @@ func (r *rig) snapshot() (restore func()) {
 	}
 }
 
-func (r *rig) create(p *Process) (hypervisor.Domain, hypervisor.Card) {
+func (r *rig) create(p *Process) (hypervisor.Domain, hypervisor.NIC) {
 	d := must(p.Hypervisor().Create(context.Background(), hypervisor.Definition{Name: "db"}, hypervisor.Memory{VM: 1}))
-	return d, must(d.Cards())[0]
+	return d, must(d.NICs())[0]
 }
 
 // boot runs db with its output passing, until it serves.
-func (r *rig) boot(p *Process) (hypervisor.Domain, hypervisor.Card) {
+func (r *rig) boot(p *Process) (hypervisor.Domain, hypervisor.NIC) {
 	d, c := r.create(p)
 	require.NoError(r, c.Pass())
 	require.NoError(r, d.Run())

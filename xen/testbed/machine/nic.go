@@ -142,14 +142,14 @@ func (n *nic) overhear(p *guest.Packet) {
 	}
 }
 
-// card is a process's hypervisor.Card. Like package plug, it knows only what it has itself told the kernel.
-type card struct {
+// nicHandle is a process's hypervisor.Card. Like package plug, it knows only what it has itself told the kernel.
+type nicHandle struct {
 	domainHandle
 	passing bool
 }
 
 // command gives the plug a command, unless it is shut or gone.
-func (c *card) command(do func(*plug)) error {
+func (c *nicHandle) command(do func(*plug)) error {
 	return c.p.call(func() error {
 		if p := c.d.nic.plug; p != nil && !p.shut {
 			do(p)
@@ -159,21 +159,21 @@ func (c *card) command(do func(*plug)) error {
 }
 
 // configure changes the NIC. That of a destroyed domain is connected to nothing.
-func (c *card) configure(do func(*nic)) error {
+func (c *nicHandle) configure(do func(*nic)) error {
 	return c.p.call(func() error {
 		do(&c.d.nic)
 		return nil
 	})
 }
 
-func (c *card) Hold() error {
+func (c *nicHandle) Hold() error {
 	return c.command(func(p *plug) {
 		c.d.nic.endLease()
 		c.passing, p.passing, p.current, p.marked = false, false, 0, nil
 	})
 }
 
-func (c *card) Mark() error {
+func (c *nicHandle) Mark() error {
 	var full error
 	err := c.command(func(p *plug) {
 		if len(p.marked) == c.Marks() {
@@ -188,9 +188,9 @@ func (c *card) Mark() error {
 	return full
 }
 
-func (c *card) Marks() int { return 2 }
+func (c *nicHandle) Marks() int { return 2 }
 
-func (c *card) Release() error {
+func (c *nicHandle) Release() error {
 	return c.command(func(p *plug) {
 		if len(p.marked) > 0 {
 			c.d.release(p.marked[0])
@@ -199,14 +199,14 @@ func (c *card) Release() error {
 	})
 }
 
-func (c *card) Pass() error {
+func (c *nicHandle) Pass() error {
 	return c.command(func(p *plug) {
 		c.d.release(len(p.queue))
 		c.passing, *p = true, plug{passing: true}
 	})
 }
 
-func (c *card) Lease(until time.Time) error {
+func (c *nicHandle) Lease(until time.Time) error {
 	return c.command(func(p *plug) {
 		if !time.Now().Before(until) {
 			c.d.nic.endLease()
@@ -217,7 +217,7 @@ func (c *card) Lease(until time.Time) error {
 	})
 }
 
-func (c *card) Sent() (sent bool) {
+func (c *nicHandle) Sent() (sent bool) {
 	c.local(func(n *nic) {
 		if n.plug != nil {
 			sent, n.plug.sent = n.plug.sent, false
@@ -226,17 +226,17 @@ func (c *card) Sent() (sent bool) {
 	return sent
 }
 
-func (c *card) Drop() error { return c.command(func(p *plug) { c.passing, *p = false, plug{} }) }
-func (c *card) Shut() error { return c.command(func(p *plug) { *p = plug{shut: true} }) }
+func (c *nicHandle) Drop() error { return c.command(func(p *plug) { c.passing, *p = false, plug{} }) }
+func (c *nicHandle) Shut() error { return c.command(func(p *plug) { *p = plug{shut: true} }) }
 
-func (c *card) Remove() error                  { return c.configure(func(n *nic) { *n = nic{} }) }
-func (c *card) Lead(t hypervisor.Tunnel) error { return c.configure(func(n *nic) { n.led = t }) }
-func (c *card) Back() error                    { return c.Lead(hypervisor.Tunnel{}) }
-func (c *card) Tell(t hypervisor.Tunnel) error { return c.configure(func(n *nic) { n.tell = t }) }
-func (c *card) Alert(on bool) error            { return c.configure(func(n *nic) { n.alert = on }) }
-func (c *card) Announce() error                { return c.set(func() { c.d.reachSwitch() }) }
+func (c *nicHandle) Remove() error                  { return c.configure(func(n *nic) { *n = nic{} }) }
+func (c *nicHandle) Lead(t hypervisor.Tunnel) error { return c.configure(func(n *nic) { n.led = t }) }
+func (c *nicHandle) Back() error                    { return c.Lead(hypervisor.Tunnel{}) }
+func (c *nicHandle) Tell(t hypervisor.Tunnel) error { return c.configure(func(n *nic) { n.tell = t }) }
+func (c *nicHandle) Alert(on bool) error            { return c.configure(func(n *nic) { n.alert = on }) }
+func (c *nicHandle) Announce() error                { return c.set(func() { c.d.reachSwitch() }) }
 
-func (c *card) Hear(t hypervisor.Tunnel) error {
+func (c *nicHandle) Hear(t hypervisor.Tunnel) error {
 	return c.configure(func(n *nic) {
 		if n.hear = t; t == (hypervisor.Tunnel{}) {
 			n.heard, n.older = nil, 0
@@ -245,7 +245,7 @@ func (c *card) Hear(t hypervisor.Tunnel) error {
 }
 
 // local is a call that only touches the daemon's own memory, and so never waits.
-func (c *card) local(do func(*nic)) {
+func (c *nicHandle) local(do func(*nic)) {
 	c.p.m.lan.mu.Lock()
 	defer c.p.m.lan.mu.Unlock()
 	if c.p.ctx.Err() == nil {
@@ -253,7 +253,7 @@ func (c *card) local(do func(*nic)) {
 	}
 }
 
-func (c *card) Spoke(then func()) (spoke bool) {
+func (c *nicHandle) Spoke(then func()) (spoke bool) {
 	c.local(func(n *nic) {
 		if spoke, n.spoke = n.spoke, false; !spoke {
 			n.waiter = then
@@ -262,19 +262,19 @@ func (c *card) Spoke(then func()) (spoke bool) {
 	return spoke
 }
 
-func (c *card) Forget() {
+func (c *nicHandle) Forget() {
 	c.local(func(n *nic) {
 		n.heard = slices.Delete(n.heard, 0, n.older)
 		n.older = len(n.heard)
 	})
 }
 
-func (c *card) Said() (said [][]byte) {
+func (c *nicHandle) Said() (said [][]byte) {
 	c.local(func(n *nic) { said, n.said = n.said, nil })
 	return said
 }
 
-func (c *card) Repeat(_ context.Context, said [][]byte) (requests int, err error) {
+func (c *nicHandle) Repeat(_ context.Context, said [][]byte) (requests int, err error) {
 	err = c.call(func() error {
 		for _, frame := range said {
 			var reply guest.Packet

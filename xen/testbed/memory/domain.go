@@ -20,7 +20,7 @@ const Pages = 8
 type Domain struct {
 	host *Host
 	name string
-	card *Card
+	nic  *NIC
 	disk string // the socket of its disk; empty: it has none
 	// traits are set before it runs.
 	traits hypervisor.Traits
@@ -65,7 +65,7 @@ func newDomain(h *Host, name string) *Domain {
 	d := &Domain{host: h, name: name, bootTime: h.bootTime}
 	d.cpu.visible = h.machine.Features
 	d.load = load{words: make([]uint64, h.morePages), changed: make([]bool, h.morePages)}
-	d.card = &Card{host: h, guest: name, passes: true}
+	d.nic = &NIC{host: h, guest: name, passes: true}
 	if h.disks != nil {
 		d.disk = h.disks(name)
 	}
@@ -102,12 +102,12 @@ func (d *Domain) end() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.on, d.gone = false, true
-	d.card.close()
+	d.nic.close()
 }
 
 // Serve counts one request, and says the count through the card. answer is called when that leaves the host, and must not block.
 func (d *Domain) Serve(answer func(uint64)) {
-	d.card.overheard(answer)
+	d.nic.overheard(answer)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.handle(answer)
@@ -133,7 +133,7 @@ func (d *Domain) handle(answer func(uint64)) {
 	other := 1 + count%(Pages-1)
 	binary.LittleEndian.PutUint64(d.pages[other][count%500*8:], count)
 	d.dirty[0], d.dirty[other] = true, true
-	say := func() { d.card.answer(count, answer) }
+	say := func() { d.nic.answer(count, answer) }
 	if writes {
 		go d.write(count, false, say)
 	} else {
@@ -254,9 +254,9 @@ func (d *Domain) Traits() (hypervisor.Traits, error) {
 // SetHardware changes the devices of a running domain, as an administrator does with the toolstack.
 func (d *Domain) SetHardware(h hypervisor.Hardware) { d.hardware.Store(&h) }
 
-// Cards returns its one network card. What it says waits from now on.
-func (d *Domain) Cards() ([]hypervisor.Card, error) {
-	return []hypervisor.Card{d.card}, errors.Join(d.card.Hold(), d.host.fail(Plugging))
+// NICs returns its one network card. What it says waits from now on.
+func (d *Domain) NICs() ([]hypervisor.NIC, error) {
+	return []hypervisor.NIC{d.nic}, errors.Join(d.nic.Hold(), d.host.fail(Plugging))
 }
 
 // Source returns its state, again and again.

@@ -69,7 +69,7 @@ func (h *Host) fail(what Operation) error {
 }
 
 // Verify reports a plug as bypassed only when the host was told to.
-func (c *Card) Verify() (bypassed bool, err error) { return c.host.fail(Bypassing) != nil, nil }
+func (c *NIC) Verify() (bypassed bool, err error) { return c.host.fail(Bypassing) != nil, nil }
 
 // Screen implements hypervisor.Screener. It objects only when the host was told to.
 func (h *Host) Screen(hypervisor.Definition) error { return h.fail(Screening) }

@@ -9,7 +9,7 @@ type lease struct {
 }
 
 // Lease lets output pass until a time, as plug.Plug does.
-func (c *Card) Lease(until time.Time) error {
+func (c *NIC) Lease(until time.Time) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !time.Now().Before(until) {
@@ -22,14 +22,14 @@ func (c *Card) Lease(until time.Time) error {
 }
 
 // Sent reports whether the guest has sent anything under a lease since the last call.
-func (c *Card) Sent() (sent bool) {
+func (c *NIC) Sent() (sent bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	sent, c.lease.sent = c.lease.sent, false
 	return sent
 }
 
-func (c *Card) endLease() {
+func (c *NIC) endLease() {
 	if c.lease.sent {
 		c.ring()
 	}

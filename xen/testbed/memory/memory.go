@@ -83,7 +83,7 @@ func (h *Host) Redirection(name string) (t hypervisor.Tunnel, redirected bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if d := h.domains[name]; d != nil {
-		if led := d.card.led.Load(); led != nil {
+		if led := d.nic.led.Load(); led != nil {
 			return *led, true
 		}
 	}

@@ -30,7 +30,7 @@ type Network struct {
 	// asked are questions that hosts of twins hear, by the guest's name.
 	asked map[string]*questions
 	// voices are the cards on which guests spoke last, by the guest's name.
-	voices map[string]*Card
+	voices map[string]*NIC
 	// repeated is how many of them were asked again.
 	alert    atomic.Bool
 	repeated atomic.Int64
@@ -79,7 +79,7 @@ func (n *Network) Count(ctx context.Context, guest string) (uint64, error) {
 		hosts := n.hosts
 		n.mu.Unlock()
 		for _, h := range hosts {
-			if d := h.running(guest); d != nil && d.card.connected() {
+			if d := h.running(guest); d != nil && d.nic.connected() {
 				d.Serve(answer)
 			}
 		}
@@ -93,8 +93,8 @@ func (n *Network) Count(ctx context.Context, guest string) (uint64, error) {
 	}
 }
 
-// Card is a guest's network card. Its plug holds two marks, like that of package plug.
-type Card struct {
+// NIC is a guest's network card. Its plug holds two marks, like that of package plug.
+type NIC struct {
 	lease lease
 
 	host  *Host
@@ -117,7 +117,7 @@ type Card struct {
 }
 
 // hears finds out whether two instances of a guest speak: one in whose place another one has spoken is to be silent for ever.
-func (n *Network) hears(c *Card) {
+func (n *Network) hears(c *NIC) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if c.former {
@@ -125,7 +125,7 @@ func (n *Network) hears(c *Card) {
 		return
 	}
 	if n.voices == nil {
-		n.voices = map[string]*Card{}
+		n.voices = map[string]*NIC{}
 	}
 	if last := n.voices[c.guest]; last != nil && last != c {
 		last.former = true
@@ -134,7 +134,7 @@ func (n *Network) hears(c *Card) {
 }
 
 // connected reports whether there is a way between the card and the network.
-func (c *Card) connected() bool {
+func (c *NIC) connected() bool {
 	led := c.led.Load()
 	if led == nil {
 		return !c.host.unplugged.Load()
@@ -147,19 +147,19 @@ func (c *Card) connected() bool {
 }
 
 // Lead has the traffic leave by way of another host, and Back by this one.
-func (c *Card) Lead(t hypervisor.Tunnel) error {
+func (c *NIC) Lead(t hypervisor.Tunnel) error {
 	c.led.Store(&t)
 	return nil
 }
 
 // Back ends Lead.
-func (c *Card) Back() error {
+func (c *NIC) Back() error {
 	c.led.Store(nil)
 	return nil
 }
 
 // answer tells a client a count.
-func (c *Card) answer(count uint64, client func(uint64)) {
+func (c *NIC) answer(count uint64, client func(uint64)) {
 	c.answered.Add(1)
 	if c.tells.Load() {
 		c.mu.Lock()
@@ -170,7 +170,7 @@ func (c *Card) answer(count uint64, client func(uint64)) {
 }
 
 // Said returns the counts that were told since the last call.
-func (c *Card) Said() (said [][]byte) {
+func (c *NIC) Said() (said [][]byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	said, c.said = c.said, nil
@@ -182,7 +182,7 @@ func (c *Card) Said() (said [][]byte) {
 	return said
 }
 
-func (c *Card) say(said func()) {
+func (c *NIC) say(said func()) {
 	packet := func() {
 		if c.connected() {
 			c.host.network.hears(c)
@@ -205,7 +205,7 @@ func (c *Card) say(said func()) {
 	}
 }
 
-func (c *Card) ring() {
+func (c *NIC) ring() {
 	c.spoke = true
 	if c.waiter != nil {
 		go c.waiter()
@@ -214,7 +214,7 @@ func (c *Card) ring() {
 }
 
 // Hold makes what comes from now on wait.
-func (c *Card) Hold() error {
+func (c *NIC) Hold() error {
 	if err := c.host.fail(Holding); err != nil {
 		return err
 	}
@@ -226,7 +226,7 @@ func (c *Card) Hold() error {
 }
 
 // Mark remembers the end of an epoch, if output waits at all.
-func (c *Card) Mark() error {
+func (c *NIC) Mark() error {
 	if err := c.host.fail(Marking); err != nil {
 		return err
 	}
@@ -242,10 +242,10 @@ func (c *Card) Mark() error {
 }
 
 // Marks returns how many unreleased marks the plug holds.
-func (c *Card) Marks() int { return 2 }
+func (c *NIC) Marks() int { return 2 }
 
 // Release lets go what lies before the oldest mark.
-func (c *Card) Release() error {
+func (c *NIC) Release() error {
 	if err := c.host.fail(Releasing); err != nil {
 		return err
 	}
@@ -260,7 +260,7 @@ func (c *Card) Release() error {
 }
 
 // Pass lets everything go, now and from now on.
-func (c *Card) Pass() error {
+func (c *NIC) Pass() error {
 	if err := c.host.fail(Passing); err != nil {
 		return err
 	}
@@ -272,7 +272,7 @@ func (c *Card) Pass() error {
 	return nil
 }
 
-func (c *Card) leave(n int) {
+func (c *NIC) leave(n int) {
 	for _, packet := range c.queue[:n] {
 		packet()
 	}
@@ -283,7 +283,7 @@ func (c *Card) leave(n int) {
 }
 
 // Drop drops what waits, and its marks. What comes from now on waits.
-func (c *Card) Drop() error {
+func (c *NIC) Drop() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.endLease()
@@ -292,7 +292,7 @@ func (c *Card) Drop() error {
 }
 
 // Shut drops what waits and all that still comes.
-func (c *Card) Shut() error {
+func (c *NIC) Shut() error {
 	if err := c.host.fail(Shutting); err != nil {
 		return err
 	}
@@ -300,14 +300,14 @@ func (c *Card) Shut() error {
 	return nil
 }
 
-func (c *Card) close() {
+func (c *NIC) close() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.shut, c.queue, c.marks = true, nil, nil
 }
 
 // Remove takes away what Cards put in place. A guest that runs speaks without it.
-func (c *Card) Remove() error {
+func (c *NIC) Remove() error {
 	c.mu.Lock()
 	c.shut = false
 	c.mu.Unlock()
@@ -315,10 +315,10 @@ func (c *Card) Remove() error {
 }
 
 // Announce does nothing: this network finds guests by itself.
-func (c *Card) Announce() error { return nil }
+func (c *NIC) Announce() error { return nil }
 
 // Spoke reports whether the guest has said something since the last call, or has then called when it has.
-func (c *Card) Spoke(then func()) bool {
+func (c *NIC) Spoke(then func()) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	spoke := c.spoke
@@ -330,13 +330,13 @@ func (c *Card) Spoke(then func()) bool {
 }
 
 // Tell has the host of the twin hear what clients ask.
-func (c *Card) Tell(t hypervisor.Tunnel) error {
+func (c *NIC) Tell(t hypervisor.Tunnel) error {
 	c.tells.Store(t != hypervisor.Tunnel{})
 	return nil
 }
 
 // Hear needs no beginning: all hosts of this network hear it. Its end forgets what was heard.
-func (c *Card) Hear(t hypervisor.Tunnel) error {
+func (c *NIC) Hear(t hypervisor.Tunnel) error {
 	if t == (hypervisor.Tunnel{}) {
 		c.host.network.mu.Lock()
 		defer c.host.network.mu.Unlock()
@@ -346,7 +346,7 @@ func (c *Card) Hear(t hypervisor.Tunnel) error {
 }
 
 // overheard notes a question, if another host is to hear it.
-func (c *Card) overheard(question func(uint64)) {
+func (c *NIC) overheard(question func(uint64)) {
 	if !c.tells.Load() {
 		return
 	}
@@ -364,7 +364,7 @@ func (c *Card) overheard(question func(uint64)) {
 }
 
 // Forget forgets what was asked before the last call.
-func (c *Card) Forget() {
+func (c *NIC) Forget() {
 	c.host.network.mu.Lock()
 	defer c.host.network.mu.Unlock()
 	if q := c.host.network.asked[c.guest]; q != nil {
@@ -373,7 +373,7 @@ func (c *Card) Forget() {
 }
 
 // Alert is only noted: this network floods nothing.
-func (c *Card) Alert(on bool) error {
+func (c *NIC) Alert(on bool) error {
 	c.host.network.alert.Store(on)
 	return nil
 }
@@ -382,7 +382,7 @@ func (c *Card) Alert(on bool) error {
 func (n *Network) Alert() bool { return n.alert.Load() }
 
 // Repeat asks the rest again, and tells counts again.
-func (c *Card) Repeat(_ context.Context, said [][]byte) (questions int, err error) {
+func (c *NIC) Repeat(_ context.Context, said [][]byte) (questions int, err error) {
 	d := c.host.running(c.guest)
 	if d == nil {
 		return 0, nil

@@ -7,7 +7,7 @@ const requestBytes, replyBytes = 100, 400
 
 // NetworkTraffic implements hypervisor.TrafficMeter.
 func (d *Domain) NetworkTraffic() (map[string]hypervisor.Traffic, error) {
-	answered := d.card.answered.Load()
+	answered := d.nic.answered.Load()
 	return map[string]hypervisor.Traffic{"vif": {In: answered * requestBytes, Out: answered * replyBytes}}, nil
 }
 

@@ -21,28 +21,28 @@ func TestCheck(t *testing.T) {
 	runs := hypervisor.Traits{UUID: guestUUID, MACs: []string{mac}, Memory: 1024 << 20}
 	pv, small := runs, runs
 	pv.Paravirtual, small.Memory = true, 512<<20
-	const card = "vif = [ 'bridge=xenbr0' ]\n"
+	const nic = "vif = [ 'bridge=xenbr0' ]\n"
 	for _, c := range []struct {
 		name, config string
 		level        model.Level
 		running      *hypervisor.Traits
 		want         string // empty: it can be protected
 	}{
-		{"as it should be", "memory = 1024\n" + card, model.LevelFT, &runs, ""},
+		{"as it should be", "memory = 1024\n" + nic, model.LevelFT, &runs, ""},
 		{"all said", "memory = 1024\nmaxmem = 1024\nuuid = '" + guestUUID + "'\nvif = ['mac=00:16:3E:00:00:01']\npci = []\n", model.LevelFT, &runs, ""},
-		{"PV", card, model.LevelFT, &pv, "is a PV guest"},
-		{"PV at ha", card, model.LevelHA, &pv, ""},
+		{"PV", nic, model.LevelFT, &pv, "is a PV guest"},
+		{"PV at ha", nic, model.LevelHA, &pv, ""},
 		{"PV, not running", "", model.LevelFT, nil, "is a PV guest"},
 		{"old way to say HVM", "builder = 'hvm'\n", model.LevelFT, nil, ""},
-		{"balloon", "memory = 1024\nmaxmem = 2048\n" + card, model.LevelFT, &runs, "memory = 1024, maxmem = 2048"},
-		{"balloon at restart", "memory = 1024\nmaxmem = 2048\n" + card, model.LevelRestart, &runs, ""},
-		{"ballooned", "memory = 1024\n" + card, model.LevelFT, &small, ""},
-		{"PCI device", "pci = [ '01:00.0' ]\n" + card, model.LevelRestart, &runs, "(pci)"},
-		{"PCI device at none", "pci = [ '01:00.0' ]\n" + card, model.LevelNone, &runs, ""},
-		{"USB device", "usbdev = [ 'hostbus=1,hostaddr=2' ]\n" + card, model.LevelFT, &runs, "(usbdev)"},
-		{"old way to say USB device", "usbdevice = [ 'tablet', 'host:1.2' ]\n" + card, model.LevelFT, &runs, "(usbdevice)"},
-		{"reserved memory", "rdm = 'strategy=host,policy=relaxed'\n" + card, model.LevelFT, &runs, "(rdm)"},
-		{"another uuid", "uuid = '6e1a6e0c-0000-4a7b-8f2e-3b1c5d7e9f01'\n" + card, model.LevelHA, &runs, "uuid is 6e1a6e0c-0000"},
+		{"balloon", "memory = 1024\nmaxmem = 2048\n" + nic, model.LevelFT, &runs, "memory = 1024, maxmem = 2048"},
+		{"balloon at restart", "memory = 1024\nmaxmem = 2048\n" + nic, model.LevelRestart, &runs, ""},
+		{"ballooned", "memory = 1024\n" + nic, model.LevelFT, &small, ""},
+		{"PCI device", "pci = [ '01:00.0' ]\n" + nic, model.LevelRestart, &runs, "(pci)"},
+		{"PCI device at none", "pci = [ '01:00.0' ]\n" + nic, model.LevelNone, &runs, ""},
+		{"USB device", "usbdev = [ 'hostbus=1,hostaddr=2' ]\n" + nic, model.LevelFT, &runs, "(usbdev)"},
+		{"old way to say USB device", "usbdevice = [ 'tablet', 'host:1.2' ]\n" + nic, model.LevelFT, &runs, "(usbdevice)"},
+		{"reserved memory", "rdm = 'strategy=host,policy=relaxed'\n" + nic, model.LevelFT, &runs, "(rdm)"},
+		{"another uuid", "uuid = '6e1a6e0c-0000-4a7b-8f2e-3b1c5d7e9f01'\n" + nic, model.LevelHA, &runs, "uuid is 6e1a6e0c-0000"},
 		{"another MAC address", "vif = [ 'mac=00:16:3e:00:00:02' ]\n", model.LevelHA, &runs, "NIC 0 is 00:16:3e:00:00:02"},
 		{"another number of cards", "", model.LevelHA, &runs, "the number of NICs (vif) is 0"},
 	} {
@@ -129,8 +129,8 @@ func TestComplete(t *testing.T) {
 	c, err = xlcfg.Parse(XL(nil).Complete(g).Config)
 	require.NoError(t, err)
 	require.Len(t, c.Text("uuid"), len(guestUUID))
-	for _, card := range c["vif"] {
-		address, said := xlcfg.Option(card, "mac")
+	for _, nic := range c["vif"] {
+		address, said := xlcfg.Option(nic, "mac")
 		require.True(t, said)
 		require.Len(t, address, len(mac))
 	}

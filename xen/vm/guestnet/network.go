@@ -103,10 +103,10 @@ func Of(h hypervisor.Hypervisor) Network { return builtIn{h} }
 type builtIn struct{ hypervisor.Hypervisor }
 
 func (builtIn) Plug(domain hypervisor.Domain) ([]NIC, error) {
-	cards, err := domain.Cards()
-	nics := make([]NIC, len(cards))
-	for i, card := range cards {
-		nics[i] = card
+	guestNICs, err := domain.NICs()
+	nics := make([]NIC, len(guestNICs))
+	for i, nic := range guestNICs {
+		nics[i] = nic
 	}
 	return nics, err
 }

@@ -25,7 +25,7 @@ type kernel struct {
 }
 
 // load creates the table and the programs. It needs Linux 5.12. Call close after an error too.
-func (k *kernel) load(card int) error {
+func (k *kernel) load(nic int) error {
 	size := int(unsafe.Sizeof(table{}))
 	shared, err := ebpf.NewMap(&ebpf.MapSpec{Type: ebpf.Array, KeySize: 4, ValueSize: uint32(size), MaxEntries: 1, Flags: unix.BPF_F_MMAPABLE})
 	if err != nil {
@@ -43,7 +43,7 @@ func (k *kernel) load(card int) error {
 		return err
 	}
 	k.injector, err = k.loadProgram(asm.Instructions{
-		asm.Mov.Imm(asm.R2, int32(card)),
+		asm.Mov.Imm(asm.R2, int32(nic)),
 		asm.Mov.Imm(asm.R3, unix.BPF_F_INGRESS),
 		asm.FnCloneRedirect.Call(),
 		asm.Return(),

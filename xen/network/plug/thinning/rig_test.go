@@ -24,7 +24,7 @@ type rig struct {
 	*testing.T
 	*Thinner
 	inGuest, inClient func(func())
-	card, queue       int            // indices of devices
+	nic, queue        int            // indices of devices
 	lastPort          layers.TCPPort // see open
 	// File descriptors.
 	queueTAP, clientTAP int
@@ -53,8 +53,8 @@ tc -n hf-thin-host qdisc add dev queue clsact
 tc -n hf-thin-host filter add dev queue ingress u32 match u32 0 0 action mirred egress redirect dev vif`)
 	var err error
 	inHost(func() {
-		r.card, r.queue = r.index("vif"), r.index("queue")
-		if r.Thinner, err = New(r.card, r.queue); err == nil {
+		r.nic, r.queue = r.index("vif"), r.index("queue")
+		if r.Thinner, err = New(r.nic, r.queue); err == nil {
 			defer func() { r.Close() }()
 			test(r)
 		}

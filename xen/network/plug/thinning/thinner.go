@@ -27,11 +27,11 @@ type burst struct {
 
 // New starts to watch for new connections. card and queue are the indices of the card's end in dom0, and of the device whose queue is the
 // plug. After an error, traffic flows as before.
-func New(card, queue int) (*Thinner, error) {
+func New(nic, queue int) (*Thinner, error) {
 	t := &Thinner{}
-	err := t.load(card)
+	err := t.load(nic)
 	if err == nil {
-		err = t.attach(t.toGuest, card)
+		err = t.attach(t.toGuest, nic)
 	}
 	if err == nil {
 		err = t.attach(t.fromGuest, queue)

@@ -190,7 +190,7 @@ func TestTheProgramsEndWithTheirDaemon(t *testing.T) {
 		}
 
 		var err error
-		r.Thinner, err = New(r.card, r.queue)
+		r.Thinner, err = New(r.nic, r.queue)
 		require.NoError(t, err)
 		for _, p := range bothWays {
 			require.LessOrEqual(t, len(r.open(p, linuxSYN).round(20)), 3, "the next daemon replaces the filters")

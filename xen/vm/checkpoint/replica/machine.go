@@ -44,8 +44,8 @@ func decodeMachine(b []byte) (state.Machine, error) {
 		return state.Machine{}, fmt.Errorf("%w: the state of processors and devices", ErrPart)
 	}
 	m := state.Machine{Context: all[0], Devices: all[1]}
-	for _, card := range all[2:] {
-		frames, ok := fields(card)
+	for _, nic := range all[2:] {
+		frames, ok := fields(nic)
 		if !ok {
 			return state.Machine{}, fmt.Errorf("%w: the guest's answers", ErrPart)
 		}

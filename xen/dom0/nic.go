@@ -20,8 +20,8 @@ import (
 	"holdfast/xen/network/tunnel"
 )
 
-// card is a guest's network card: its plug, and its way to the network.
-type card struct {
+// nicHandle is a guest's network card: its plug, and its way to the network.
+type nicHandle struct {
 	*plug.Plug
 	end    string // in dom0
 	number string // among the guest's cards
@@ -37,17 +37,17 @@ type card struct {
 }
 
 // ThinAcks is that of the plug, unless the host's configuration forbids it.
-func (c *card) ThinAcks(on bool) error { return c.Plug.ThinAcks(on && !c.keepAcks) }
+func (c *nicHandle) ThinAcks(on bool) error { return c.Plug.ThinAcks(on && !c.keepAcks) }
 
 // FilterBPDUs has the plug drop the guest's BPDUs, unless its configuration lets them pass.
-func (c *card) FilterBPDUs(guest hypervisor.Definition) error {
+func (c *nicHandle) FilterBPDUs(guest hypervisor.Definition) error {
 	config, err := xlcfg.Parse(guest.Config)
 	return errors.Join(err, c.DropBPDUs(!config.PassesBPDUs()))
 }
 
 // unplugged reports whether the guest has put away its emulated card, because it uses that of Xen's kind. Nothing has to be done about this end then.
-func (c *card) unplugged() bool {
-	if !strings.HasSuffix(c.end, emulatedCard) {
+func (c *nicHandle) unplugged() bool {
+	if !strings.HasSuffix(c.end, emulatedNIC) {
 		return false
 	}
 	_, err := netlink.LinkByName(c.end)
@@ -55,16 +55,16 @@ func (c *card) unplugged() bool {
 }
 
 // Announce tells the guest's network where the guest is.
-func (c *card) Announce() error {
+func (c *nicHandle) Announce() error {
 	if c.unplugged() {
 		return nil
 	}
 	return c.Plug.Announce()
 }
 
-func (c *card) Back() error { return detour.Back(c.end) }
+func (c *nicHandle) Back() error { return detour.Back(c.end) }
 
-func (c *card) Lead(t hypervisor.Tunnel) error {
+func (c *nicHandle) Lead(t hypervisor.Tunnel) error {
 	if c.unplugged() {
 		return nil
 	}
@@ -81,9 +81,9 @@ func (c *card) Lead(t hypervisor.Tunnel) error {
 
 // question returns the tunnel for what clients ask. Its number is no other tunnel's. Only cards of Xen's kind have one: with an emulated one it is not known
 // when the guest listens.
-func (c *card) question(t hypervisor.Tunnel) (way tunnel.Tunnel, has bool) {
+func (c *nicHandle) question(t hypervisor.Tunnel) (way tunnel.Tunnel, has bool) {
 	number, err := strconv.Atoi(c.number)
-	if err != nil || strings.HasSuffix(c.end, emulatedCard) {
+	if err != nil || strings.HasSuffix(c.end, emulatedNIC) {
 		return way, false
 	}
 	way, err = tunnelOf(t, number)
@@ -94,7 +94,7 @@ func (c *card) question(t hypervisor.Tunnel) (way tunnel.Tunnel, has bool) {
 // questions is the part of their numbers that tells these tunnels from others.
 const questions = 1 << 23
 
-func (c *card) Tell(t hypervisor.Tunnel) error {
+func (c *nicHandle) Tell(t hypervisor.Tunnel) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	way, has := c.question(t)
@@ -111,7 +111,7 @@ func (c *card) Tell(t hypervisor.Tunnel) error {
 	return err
 }
 
-func (c *card) quiet() (err error) {
+func (c *nicHandle) quiet() (err error) {
 	if c.record != nil {
 		err = c.record.Close()
 		c.record = nil
@@ -119,7 +119,7 @@ func (c *card) quiet() (err error) {
 	return errors.Join(err, overhear.Quiet(c.end))
 }
 
-func (c *card) Said() [][]byte {
+func (c *nicHandle) Said() [][]byte {
 	if !c.mu.TryLock() {
 		return nil // the guest is not to wait for the kernel's devices
 	}
@@ -130,13 +130,13 @@ func (c *card) Said() [][]byte {
 	return c.record.Take()
 }
 
-func (c *card) Hear(t hypervisor.Tunnel) error {
+func (c *nicHandle) Hear(t hypervisor.Tunnel) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.hear(t)
 }
 
-func (c *card) hear(t hypervisor.Tunnel) (err error) {
+func (c *nicHandle) hear(t hypervisor.Tunnel) (err error) {
 	if c.ear != nil {
 		err = c.ear.Close()
 		c.ear = nil
@@ -147,7 +147,7 @@ func (c *card) hear(t hypervisor.Tunnel) (err error) {
 	return err
 }
 
-func (c *card) Forget() {
+func (c *nicHandle) Forget() {
 	if !c.mu.TryLock() {
 		return // it only begins to listen, or ends that, which takes a while
 	}
@@ -158,14 +158,14 @@ func (c *card) Forget() {
 }
 
 // listener returns the card's ear; nil: it can have none. One that nobody tells anything still hears what comes to this host.
-func (c *card) listener() *overhear.Ear {
-	if c.ear == nil && !c.gone && !strings.HasSuffix(c.end, emulatedCard) {
+func (c *nicHandle) listener() *overhear.Ear {
+	if c.ear == nil && !c.gone && !strings.HasSuffix(c.end, emulatedNIC) {
 		c.ear = overhear.New(c.guest)
 	}
 	return c.ear
 }
 
-func (c *card) Alert(on bool) error {
+func (c *nicHandle) Alert(on bool) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch ear := c.listener(); {
@@ -178,7 +178,7 @@ func (c *card) Alert(on bool) error {
 	}
 }
 
-func (c *card) Repeat(ctx context.Context, said [][]byte) (questions int, err error) {
+func (c *nicHandle) Repeat(ctx context.Context, said [][]byte) (questions int, err error) {
 	for {
 		changed := c.links.Next()
 		questions, done, err := c.repeat(said)
@@ -193,7 +193,7 @@ func (c *card) Repeat(ctx context.Context, said [][]byte) (questions int, err er
 	}
 }
 
-func (c *card) repeat(said [][]byte) (questions int, done bool, err error) {
+func (c *nicHandle) repeat(said [][]byte) (questions int, done bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if ear := c.listener(); ear != nil {
@@ -203,23 +203,23 @@ func (c *card) repeat(said [][]byte) (questions int, done bool, err error) {
 }
 
 // Remove takes away all that was put in place.
-func (c *card) Remove() error {
+func (c *nicHandle) Remove() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.gone = true
 	return errors.Join(c.hear(hypervisor.Tunnel{}), c.quiet(), c.Plug.Remove())
 }
 
-// mostCards is how many network cards of a guest have a tunnel of their own.
-const mostCards = 16
+// mostNICs is how many network cards of a guest have a tunnel of their own.
+const mostNICs = 16
 
 // tunnelOf returns the tunnel of one of the guest's cards.
 func tunnelOf(t hypervisor.Tunnel, number int) (tunnel.Tunnel, error) {
-	if number >= mostCards {
-		return tunnel.Tunnel{}, fmt.Errorf("guest NIC %d: only %d NICs can be redirected through the other host", number, mostCards)
+	if number >= mostNICs {
+		return tunnel.Tunnel{}, fmt.Errorf("guest NIC %d: only %d NICs can be redirected through the other host", number, mostNICs)
 	}
 	return tunnel.Tunnel{
-		Number: uint32(t.VM)*mostCards + uint32(number), Self: t.Self, Peer: t.Peer, Here: t.Here.AsSlice(), There: t.There.AsSlice(),
+		Number: uint32(t.VM)*mostNICs + uint32(number), Self: t.Self, Peer: t.Peer, Here: t.Here.AsSlice(), There: t.There.AsSlice(),
 	}, nil
 }
 
@@ -263,7 +263,7 @@ func (h *Dom0) Carry(definition hypervisor.Definition, t hypervisor.Tunnel) erro
 
 // Drop ends Carry. Both are for one goroutine at a time.
 func (h *Dom0) Drop(vm model.VMID) (err error) {
-	for number := range mostCards {
+	for number := range mostNICs {
 		way, e := tunnelOf(hypervisor.Tunnel{VM: vm}, number)
 		if e == nil && h.carried[way.Number] {
 			e = detour.Drop(way.Number)
