@@ -55,15 +55,15 @@ const (
 	ViaBrowser
 )
 
-// Giver is who gives an order.
-type Giver struct {
+// Principal is who gives an order.
+type Principal struct {
 	Name string // as the member's system knows him
 	Role Role
 }
 
 // Caller is a Giver with the circumstances of its request.
 type Caller struct {
-	Giver
+	Principal
 	Via Via
 	// Demoted says that a remote caller is only a viewer because the member has no quorum.
 	Demoted bool
@@ -80,7 +80,7 @@ var ErrRefused = errors.New("refused")
 type Member interface {
 	Status(ctx context.Context) (*v1.StatusResponse, error)
 	Invite(ctx context.Context, r *v1.InviteRequest) (*v1.InviteResponse, error)
-	Do(ctx context.Context, giver Giver, command *v1.DoRequest) (*v1.DoResponse, error)
+	Do(ctx context.Context, principal Principal, command *v1.DoRequest) (*v1.DoResponse, error)
 	Events(ctx context.Context, request *v1.EventsRequest) (*v1.EventsResponse, error)
 	Wait(ctx context.Context, request *v1.WaitRequest) (*v1.WaitResponse, error)
 	Halt(ctx context.Context, request *v1.HaltRequest) (*v1.HaltResponse, error)

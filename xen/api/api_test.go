@@ -28,8 +28,8 @@ func (fixed) Status(context.Context) (*v1.StatusResponse, error) {
 	return &v1.StatusResponse{By: "a", Vms: []*v1.VM{{Name: "db", State: v1.VM_ONE_COPY}}}, nil
 }
 
-func (fixed) Do(_ context.Context, giver Giver, r *v1.DoRequest) (*v1.DoResponse, error) {
-	return &v1.DoResponse{State: v1.DoResponse_DONE, Text: giver.Name + " " + r.GetMigrate().GetVm()}, nil
+func (fixed) Do(_ context.Context, principal Principal, r *v1.DoRequest) (*v1.DoResponse, error) {
+	return &v1.DoResponse{State: v1.DoResponse_DONE, Text: principal.Name + " " + r.GetMigrate().GetVm()}, nil
 }
 
 func (fixed) Events(context.Context, *v1.EventsRequest) (*v1.EventsResponse, error) {
@@ -37,13 +37,13 @@ func (fixed) Events(context.Context, *v1.EventsRequest) (*v1.EventsResponse, err
 }
 
 // serve answers whoever asks as if he were giver.
-func serve(t *testing.T, giver Giver) string {
+func serve(t *testing.T, principal Principal) string {
 	t.Helper()
 	folder, err := os.MkdirTemp("", "api") // a socket's name must be short
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(folder) })
 	path := filepath.Join(folder, "sock")
-	s, err := listen(path, fixed{}, slog.New(slog.DiscardHandler), func(net.Conn) (Giver, error) { return giver, nil })
+	s, err := listen(path, fixed{}, slog.New(slog.DiscardHandler), func(net.Conn) (Principal, error) { return principal, nil })
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = s.Close() })
 	return path
@@ -51,7 +51,7 @@ func serve(t *testing.T, giver Giver) string {
 
 // TestPlainPost: whoever has curl needs nothing else.
 func TestPlainPost(t *testing.T) {
-	socket := serve(t, Giver{"ann", Operator})
+	socket := serve(t, Principal{"ann", Operator})
 	client := http.Client{Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return (&net.Dialer{}).DialContext(ctx, "unix", socket)
 	}}}
@@ -82,7 +82,7 @@ func TestWhoMayDoWhat(t *testing.T) {
 		role     Role
 		look, do bool
 	}{{Nobody, false, false}, {Viewer, true, false}, {Operator, true, true}, {Admin, true, true}} {
-		client := Dial(serve(t, Giver{"bob", c.role}))
+		client := Dial(serve(t, Principal{"bob", c.role}))
 		_, looked := client.Status(t.Context(), connect.NewRequest(&v1.StatusRequest{}))
 		_, did := client.Do(t.Context(), connect.NewRequest(&v1.DoRequest{}))
 		require.Equal(t, c.look, looked == nil, "role %d looks: %v", c.role, looked)
@@ -96,23 +96,23 @@ func TestWhoMayDoWhat(t *testing.T) {
 
 // TestAdminOnly: an operator is not told to become what he is already.
 func TestAdminOnly(t *testing.T) {
-	_, err := Dial(serve(t, Giver{"bob", Operator})).Invite(t.Context(), connect.NewRequest(&v1.InviteRequest{}))
+	_, err := Dial(serve(t, Principal{"bob", Operator})).Invite(t.Context(), connect.NewRequest(&v1.InviteRequest{}))
 	require.Equal(t, connect.CodePermissionDenied, connect.CodeOf(err))
 	require.ErrorContains(t, err, "bob may not do that: it requires an administrator; use sudo")
 }
 
 // TestKernelTells: the real server finds out who asks.
 func TestKernelTells(t *testing.T) {
-	require.Equal(t, Admin, giver(0, nil).Role)
+	require.Equal(t, Admin, principal(0, nil).Role)
 	const stranger = 4294000001 // no machine has that user
-	require.Equal(t, Giver{Name: "user 4294000001"}, giver(stranger, []uint32{stranger}))
+	require.Equal(t, Principal{Name: "user 4294000001"}, principal(stranger, []uint32{stranger}))
 
-	path := filepath.Join(filepath.Dir(serve(t, Giver{})), "real")
+	path := filepath.Join(filepath.Dir(serve(t, Principal{})), "real")
 	s, err := Listen(path, fixed{}, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	defer s.Close()
 	answer, err := Dial(path).Do(t.Context(), connect.NewRequest(&v1.DoRequest{}))
-	me := giver(uint32(os.Getuid()), append(ownGroups(t), uint32(os.Getgid())))
+	me := principal(uint32(os.Getuid()), append(ownGroups(t), uint32(os.Getgid())))
 	if me.Role < Operator {
 		require.Equal(t, connect.CodePermissionDenied, connect.CodeOf(err))
 		return

@@ -19,13 +19,13 @@ type trusting struct {
 	role Role
 }
 
-func (m *trusting) Do(_ context.Context, giver Giver, _ *v1.DoRequest) (*v1.DoResponse, error) {
-	m.role = giver.Role
+func (m *trusting) Do(_ context.Context, principal Principal, _ *v1.DoRequest) (*v1.DoResponse, error) {
+	m.role = principal.Role
 	return &v1.DoResponse{}, nil
 }
 
 func TestHandlerLimitsBrowsersForAnyMember(t *testing.T) {
-	ctx := WithCaller(t.Context(), Caller{Giver: Giver{"ann", Admin}, Via: ViaBrowser})
+	ctx := WithCaller(t.Context(), Caller{Principal: Principal{"ann", Admin}, Via: ViaBrowser})
 	for body, role := range map[string]Role{
 		`{"stop": {"vm": "db"}}`:                       Admin,
 		`{"showConfig": {"vm": "db"}}`:                 Operator,

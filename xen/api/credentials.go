@@ -16,14 +16,14 @@ import (
 const Group = "holdfast"
 
 // identify finds out who is at the other end of a Unix socket: the kernel tells, so there is no password.
-func identify(conn net.Conn) (Giver, error) {
+func identify(conn net.Conn) (Principal, error) {
 	local, ok := conn.(*net.UnixConn)
 	if !ok {
-		return Giver{}, errors.New("only local connections have credentials")
+		return Principal{}, errors.New("only local connections have credentials")
 	}
 	raw, err := local.SyscallConn()
 	if err != nil {
-		return Giver{}, err
+		return Principal{}, err
 	}
 	var peer *unix.Ucred
 	var groups []uint32
@@ -34,9 +34,9 @@ func identify(conn net.Conn) (Giver, error) {
 		}
 	})
 	if err := errors.Join(err, failure); err != nil {
-		return Giver{}, fmt.Errorf("identify the caller: %w", err)
+		return Principal{}, fmt.Errorf("identify the caller: %w", err)
 	}
-	return giver(peer.Uid, append(groups, peer.Gid)), nil
+	return principal(peer.Uid, append(groups, peer.Gid)), nil
 }
 
 // peerGroups returns the further groups of the process at the other end. The kernel knows them wherever they come from: /etc/group has none of a directory service.
@@ -55,10 +55,10 @@ func peerGroups(fd uintptr) ([]uint32, error) {
 	}
 }
 
-// giver returns what a user of this machine with these groups may do.
-func giver(uid uint32, groups []uint32) Giver {
+// principal returns what a user of this machine with these groups may do.
+func principal(uid uint32, groups []uint32) Principal {
 	id := strconv.FormatUint(uint64(uid), 10)
-	g := Giver{Name: "user " + id}
+	g := Principal{Name: "user " + id}
 	if uid == 0 {
 		g.Name = "root" // also on a host without a list of users
 	}

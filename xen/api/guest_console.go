@@ -61,7 +61,7 @@ type GuestStream struct {
 type GuestConsoleServer interface {
 	// ServeGuestConsole returns a stream that ends with ctx at the latest. Its error has a code; CodeUnavailable means that a later
 	// attempt may succeed, as when the VM is off.
-	ServeGuestConsole(ctx context.Context, giver Giver, vm string, console GuestConsole) (*GuestStream, *connect.Error)
+	ServeGuestConsole(ctx context.Context, principal Principal, vm string, console GuestConsole) (*GuestStream, *connect.Error)
 }
 
 // GuestConsoleClient opens guest consoles. The clients that Dial, DialWith and DialRemote return implement it.
@@ -88,7 +88,7 @@ func handleGuestConsoles(mux *http.ServeMux, member GuestConsoleServer) {
 			ctx := r.Context()
 			conn := websocket.NetConn(ctx, ws, websocket.MessageBinary)
 			defer conn.Close()
-			stream, refusal := member.ServeGuestConsole(ctx, GiverOf(ctx), r.URL.Query().Get("vm"), console)
+			stream, refusal := member.ServeGuestConsole(ctx, PrincipalOf(ctx), r.URL.Query().Get("vm"), console)
 			if refusal != nil {
 				greet(ctx, ws, greeting{Code: refusal.Code(), Message: refusal.Message()})
 				return

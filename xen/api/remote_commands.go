@@ -27,7 +27,7 @@ func (s *Server) doRemote(ctx context.Context, caller Caller, r *v1.DoRequest) (
 	case r.GetShowConfig() != nil:
 		caller.Role = Operator // an administrator would see the guest's secrets
 	}
-	response, err := s.member.Do(ctx, caller.Giver, r)
+	response, err := s.member.Do(ctx, caller.Principal, r)
 	if strings.HasPrefix(response.GetNext(), "sudo ") { // that raises nobody's role on another machine
 		response = proto.CloneOf(response) // the member keeps the original
 		response.Next = ""

@@ -124,7 +124,7 @@ func Handler(member Member) http.Handler {
 // Auditor is a Member that records attempts to do more than a role allows.
 type Auditor interface {
 	// Denied is called when a known caller is refused a route that is not for viewers.
-	Denied(caller Giver, route string)
+	Denied(caller Principal, route string)
 }
 
 // authorize refuses a request before its body is read, unless the caller has the role that its route needs.
@@ -135,10 +135,10 @@ func authorize(next http.Handler, auditor Auditor) http.Handler {
 			http.NotFound(w, r)
 			return
 		}
-		giver, err := allow(r.Context(), least)
+		principal, err := allow(r.Context(), least)
 		if err = cmp.Or(checkBrowserRoute(CallerOf(r.Context()), r.URL.Path), err); err != nil {
-			if auditor != nil && least > Viewer && giver.Role < least && giver.Name != "" {
-				auditor.Denied(giver, r.URL.Path)
+			if auditor != nil && least > Viewer && principal.Role < least && principal.Name != "" {
+				auditor.Denied(principal, r.URL.Path)
 			}
 			_ = connect.NewErrorWriter().Write(w, r, err)
 			return
@@ -160,21 +160,21 @@ func CallerOf(ctx context.Context) Caller {
 	return caller
 }
 
-// WithGiver is WithCaller for somebody on the member's own machine.
-func WithGiver(ctx context.Context, giver Giver) context.Context {
-	return WithCaller(ctx, Caller{Giver: giver})
+// WithPrincipal is WithCaller for somebody on the member's own machine.
+func WithPrincipal(ctx context.Context, principal Principal) context.Context {
+	return WithCaller(ctx, Caller{Principal: principal})
 }
 
-// GiverOf returns the name and role of a request's caller.
-func GiverOf(ctx context.Context) Giver { return CallerOf(ctx).Giver }
+// PrincipalOf returns the name and role of a request's caller.
+func PrincipalOf(ctx context.Context) Principal { return CallerOf(ctx).Principal }
 
 // allow returns the caller, and an error unless that has at least a role.
-func allow(ctx context.Context, least Role) (Giver, error) {
+func allow(ctx context.Context, least Role) (Principal, error) {
 	caller := CallerOf(ctx)
 	if caller.Role >= least {
-		return caller.Giver, nil
+		return caller.Principal, nil
 	}
-	return caller.Giver, Deny(caller, least)
+	return caller.Principal, Deny(caller, least)
 }
 
 // Deny returns the error for a caller who lacks a role.

@@ -20,7 +20,7 @@ type Server struct {
 	member Member
 	log    *slog.Logger
 	http   http.Server
-	who    func(net.Conn) (Giver, error)
+	who    func(net.Conn) (Principal, error)
 }
 
 // Listen begins to answer for a member on a Unix socket. What is left there of an earlier life is replaced.
@@ -28,7 +28,7 @@ func Listen(path string, member Member, log *slog.Logger) (*Server, error) {
 	return listen(path, member, log, identify)
 }
 
-func listen(path string, member Member, log *slog.Logger, who func(net.Conn) (Giver, error)) (*Server, error) {
+func listen(path string, member Member, log *slog.Logger, who func(net.Conn) (Principal, error)) (*Server, error) {
 	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("listen on the API socket: %w", err)
 	}
@@ -44,7 +44,7 @@ func listen(path string, member Member, log *slog.Logger, who func(net.Conn) (Gi
 }
 
 // Serve is like Listen on any listener. who identifies the client of a connection, and so decides what it may do.
-func Serve(listener net.Listener, member Member, log *slog.Logger, who func(net.Conn) (Giver, error)) *Server {
+func Serve(listener net.Listener, member Member, log *slog.Logger, who func(net.Conn) (Principal, error)) *Server {
 	s := &Server{member: member, log: log, who: who}
 	s.http = http.Server{
 		Handler: Handler(member), ConnContext: s.recognise, ReadHeaderTimeout: 10 * time.Second, ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug),
@@ -62,11 +62,11 @@ func (s *Server) Close() error { return s.http.Close() }
 
 // recognise remembers with a connection who is at its other end.
 func (s *Server) recognise(ctx context.Context, conn net.Conn) context.Context {
-	giver, err := s.who(conn)
+	principal, err := s.who(conn)
 	if err != nil {
 		s.log.Warn("cannot identify an API caller", "error", err)
 	}
-	return WithGiver(ctx, giver)
+	return WithPrincipal(ctx, principal)
 }
 
 // answer wraps what a member says, or that it cannot.
@@ -94,14 +94,14 @@ func (s *Server) Status(ctx context.Context, _ *connect.Request[v1.StatusRequest
 
 // Do gives the member an order. Which of them want more than an operator the member says.
 func (s *Server) Do(ctx context.Context, r *connect.Request[v1.DoRequest]) (*connect.Response[v1.DoResponse], error) {
-	giver, err := allow(ctx, Operator)
+	principal, err := allow(ctx, Operator)
 	if err != nil {
 		return nil, err
 	}
 	if caller := CallerOf(ctx); caller.Via != ViaSocket {
 		return s.doRemote(ctx, caller, r.Msg)
 	}
-	return answer(s.member.Do(ctx, giver, r.Msg))
+	return answer(s.member.Do(ctx, principal, r.Msg))
 }
 
 // Events returns what happened.

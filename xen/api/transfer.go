@@ -32,18 +32,18 @@ const (
 // Transferer is a Member that runs operations with disk data. As with Do, an error means that it cannot answer at all.
 type Transferer interface {
 	// Download writes a backup. That is complete only if the answer is DONE.
-	Download(ctx context.Context, giver Giver, command *v1.DoRequest, to io.Writer) (*v1.DoResponse, error)
+	Download(ctx context.Context, principal Principal, command *v1.DoRequest, to io.Writer) (*v1.DoResponse, error)
 	// Upload reads a backup.
-	Upload(ctx context.Context, giver Giver, command *v1.DoRequest, from io.Reader) (*v1.DoResponse, error)
+	Upload(ctx context.Context, principal Principal, command *v1.DoRequest, from io.Reader) (*v1.DoResponse, error)
 }
 
 // transfer is one call of a route. As a Writer it is the body of a download.
 type transfer struct {
-	w       http.ResponseWriter
-	giver   Giver
-	command v1.DoRequest
-	rest    *bufio.Reader // of the request's body
-	started bool          // data has been sent
+	w         http.ResponseWriter
+	principal Principal
+	command   v1.DoRequest
+	rest      *bufio.Reader // of the request's body
+	started   bool          // data has been sent
 }
 
 // upload is the body of an upload.
@@ -83,12 +83,12 @@ func handleTransfers(mux *http.ServeMux, member Transferer) {
 	}
 	route(downloadPath, func(ctx context.Context, t *transfer) (*v1.DoResponse, error) {
 		_, _ = t.rest.Discard(largest) // the server notices that the client is gone only after the end of its request
-		return member.Download(ctx, t.giver, &t.command, t)
+		return member.Download(ctx, t.principal, &t.command, t)
 	})
 	route(uploadPath, func(ctx context.Context, t *transfer) (*v1.DoResponse, error) {
 		body := &upload{Reader: t.rest, control: http.NewResponseController(t.w)}
 		defer body.once.Do(func() {}) // the response must not be touched after its handler has returned
-		return member.Upload(ctx, t.giver, &t.command, body)
+		return member.Upload(ctx, t.principal, &t.command, body)
 	})
 }
 
@@ -99,7 +99,7 @@ func writeError(w http.ResponseWriter, err error) {
 
 // begin authorizes the caller, and reads the request.
 func (t *transfer) begin(ctx context.Context) (err error) {
-	if t.giver, err = allow(ctx, Admin); err != nil {
+	if t.principal, err = allow(ctx, Admin); err != nil {
 		return err
 	}
 	line, err := t.rest.ReadSlice('\n')

@@ -17,12 +17,12 @@ import (
 // echo is a member whose downloads are the VM's name, and whose answer to an upload is its data.
 type echo struct{ fixed }
 
-func (echo) Download(_ context.Context, _ Giver, r *v1.DoRequest, to io.Writer) (*v1.DoResponse, error) {
+func (echo) Download(_ context.Context, _ Principal, r *v1.DoRequest, to io.Writer) (*v1.DoResponse, error) {
 	_, err := io.WriteString(to, r.GetBackup().GetVm())
 	return &v1.DoResponse{State: v1.DoResponse_DONE, Text: "two\nlines, one in Ελληνικά"}, err
 }
 
-func (echo) Upload(_ context.Context, _ Giver, _ *v1.DoRequest, from io.Reader) (*v1.DoResponse, error) {
+func (echo) Upload(_ context.Context, _ Principal, _ *v1.DoRequest, from io.Reader) (*v1.DoResponse, error) {
 	data, err := io.ReadAll(from)
 	return &v1.DoResponse{State: v1.DoResponse_REFUSED, Text: string(data)}, err
 }
@@ -30,7 +30,7 @@ func (echo) Upload(_ context.Context, _ Giver, _ *v1.DoRequest, from io.Reader) 
 func transferClient(t *testing.T, member Member, role Role) TransferClient {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	s := Serve(l, member, slog.New(slog.DiscardHandler), func(net.Conn) (Giver, error) { return Giver{"ann", role}, nil })
+	s := Serve(l, member, slog.New(slog.DiscardHandler), func(net.Conn) (Principal, error) { return Principal{"ann", role}, nil })
 	t.Cleanup(func() { _ = s.Close() })
 	return DialWith(func(context.Context) (net.Conn, error) { return net.Dial("tcp", l.Addr().String()) }).(TransferClient)
 }

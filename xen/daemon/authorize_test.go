@@ -22,7 +22,7 @@ func testOnlyAdministratorsSupplyConfigurations(t *testing.T) {
 		t.Helper()
 		config := "name = '" + vm + "'\ntype = 'pvh'\nmemory = 1\nkernel = '" + p.A.Image("kernel") + "'\n"
 		command := &v1.DoRequest{DryRun: dryRun, Order: &v1.DoRequest_Protect{Protect: &v1.Protect{Vm: vm, Level: level, Config: config, Boot: boot, ConfigIsDefault: !named}}}
-		answer, err := p.A.Daemon.Operators().Do(t.Context(), api.Giver{Name: "operator", Role: api.Operator}, command)
+		answer, err := p.A.Daemon.Operators().Do(t.Context(), api.Principal{Name: "operator", Role: api.Operator}, command)
 		require.NoError(t, err)
 		return answer
 	}

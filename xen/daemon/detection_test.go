@@ -25,7 +25,7 @@ const testTimeout = 3 * time.Second
 func askDetection(t *testing.T, m *daemontest.Member, role api.Role, ms *uint32) *v1.DoResponse {
 	t.Helper()
 	command := &v1.DoRequest{Order: &v1.DoRequest_Settings{Settings: &v1.PoolSettings{FailureDetectionMs: ms}}}
-	answer, err := m.Daemon.Operators().Do(t.Context(), api.Giver{Name: "ann", Role: role}, command)
+	answer, err := m.Daemon.Operators().Do(t.Context(), api.Principal{Name: "ann", Role: role}, command)
 	require.NoError(t, err)
 	return answer
 }

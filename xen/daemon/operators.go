@@ -22,8 +22,8 @@ type operators struct {
 func (o operators) Services() []api.Service { return o.parts.services() }
 
 // ServeGuestConsole implements api.GuestConsoleServer.
-func (o operators) ServeGuestConsole(ctx context.Context, giver api.Giver, vm string, c api.GuestConsole) (*api.GuestStream, *connect.Error) {
-	return o.parts.consoles.ServeGuestConsole(ctx, giver, vm, c)
+func (o operators) ServeGuestConsole(ctx context.Context, principal api.Principal, vm string, c api.GuestConsole) (*api.GuestStream, *connect.Error) {
+	return o.parts.consoles.ServeGuestConsole(ctx, principal, vm, c)
 }
 
 // WriteDisc implements api.DiscWriter.

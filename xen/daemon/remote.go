@@ -55,6 +55,6 @@ func (d *Daemon) LoopbackConsole(address string, extra map[string]http.Handler) 
 
 // ConsoleLink returns a link that logs a user in to this member's console, once. It adds the user if necessary.
 func (d *Daemon) ConsoleLink(ctx context.Context, user string, role api.Role) (string, error) {
-	link, err := d.remote.CreateLink(ctx, api.Caller{Giver: api.Giver{Name: user, Role: role}}, &v1.CreateLinkRequest{})
+	link, err := d.remote.CreateLink(ctx, api.Caller{Principal: api.Principal{Name: user, Role: role}}, &v1.CreateLinkRequest{})
 	return link.GetUrl(), err
 }

@@ -22,7 +22,7 @@ func testSummaryWhileAllVMsAreOff(t *testing.T) {
 		p.A.Protect(step.vm, step.level)
 		p.A.Await(func(s *v1.StatusResponse) bool { return s.Redundant })
 		stop := &v1.DoRequest{Order: &v1.DoRequest_Stop{Stop: &v1.AboutVM{Vm: step.vm}}}
-		answer, err := p.A.Daemon.Operators().Do(t.Context(), api.Giver{Name: "root", Role: api.Admin}, stop)
+		answer, err := p.A.Daemon.Operators().Do(t.Context(), api.Principal{Name: "root", Role: api.Admin}, stop)
 		require.NoError(t, err)
 		require.Equal(t, v1.DoResponse_DONE, answer.State, answer.Text)
 		p.A.Await(func(s *v1.StatusResponse) bool { return s.Redundant && s.Summary == step.want })

@@ -332,7 +332,7 @@ func (p *parts) openManagement(cfg *Config) {
 // removeMember gives the command leave on the pool's own behalf.
 func (p *parts) removeMember(ctx context.Context, name string) error {
 	request := &v1.DoRequest{Confirm: name, NoWait: true, Order: &v1.DoRequest_Leave{Leave: &v1.AboutMember{Member: name}}}
-	answer, err := p.manager.Do(ctx, api.Giver{Name: "Holdfast", Role: api.Admin}, request)
+	answer, err := p.manager.Do(ctx, api.Principal{Name: "Holdfast", Role: api.Admin}, request)
 	if err == nil && answer.State == v1.DoResponse_REFUSED {
 		return errors.New(answer.Text)
 	}
@@ -375,8 +375,8 @@ func (p *parts) openDisruptions(cfg *Config) {
 	p.machines = machines.New(machines.Config{
 		Node: p.node, Events: p.events, Cluster: p.cluster, Upgrade: p.upgrade, Discs: p.discs, Operations: p.operations, Status: p.status.Status,
 		Unmanaged: p.drill.UnmanagedOn, Helper: cfg.Helper, Boot: cfg.Boot, State: cfg.State, Reboot: p.power.Reboot,
-		Do: func(ctx context.Context, giver api.Giver, r *v1.DoRequest) (*v1.DoResponse, error) {
-			return p.manager.Do(ctx, giver, r)
+		Do: func(ctx context.Context, principal api.Principal, r *v1.DoRequest) (*v1.DoResponse, error) {
+			return p.manager.Do(ctx, principal, r)
 		},
 		Restart: func() {
 			p.guests.TrimVolumes()

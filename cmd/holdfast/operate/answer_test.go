@@ -27,7 +27,7 @@ type scripted struct {
 
 func (s *scripted) Status(context.Context) (*v1.StatusResponse, error) { return s.status, nil }
 
-func (s *scripted) Do(_ context.Context, _ api.Giver, r *v1.DoRequest) (*v1.DoResponse, error) {
+func (s *scripted) Do(_ context.Context, _ api.Principal, r *v1.DoRequest) (*v1.DoResponse, error) {
 	return s.do(r)
 }
 

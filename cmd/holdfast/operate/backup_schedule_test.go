@@ -151,11 +151,11 @@ func TestWhoMayChangeASchedule(t *testing.T) { daemontest.Virtual(t, testWhoMayC
 
 func testWhoMayChangeASchedule(t *testing.T) {
 	g := newDiskGuest(t, startWithDestinations(t, member.Destinations{"nas": {Folder: t.TempDir()}}), "ha")
-	operator, admin := api.Caller{Giver: api.Giver{Name: "ann", Role: api.Operator}}, api.Giver{Name: "it", Role: api.Admin}
-	browser := api.Caller{Giver: admin, Via: api.ViaBrowser}
+	operator, admin := api.Caller{Principal: api.Principal{Name: "ann", Role: api.Operator}}, api.Principal{Name: "it", Role: api.Admin}
+	browser := api.Caller{Principal: admin, Via: api.ViaBrowser}
 	set := func(by api.Caller, name, key, value string) string {
 		r := &v1.DoRequest{Order: &v1.DoRequest_Set{Set: &v1.Set{Name: name, Policy: map[string]string{key: value}}}}
-		answer, err := g.B.Daemon.Operators().Do(api.WithCaller(t.Context(), by), by.Giver, r)
+		answer, err := g.B.Daemon.Operators().Do(api.WithCaller(t.Context(), by), by.Principal, r)
 		require.NoError(t, err)
 		return answer.Text
 	}
@@ -171,7 +171,7 @@ func testWhoMayChangeASchedule(t *testing.T) {
 	require.Contains(t, set(browser, "clinic", "backup-keep", "2"), notHere)
 	require.Contains(t, set(browser, "db", "backup-every", "1h"), notHere)
 	require.Contains(t, set(browser, "db", "backup-keep", "30"), done)
-	require.Contains(t, set(api.Caller{Giver: admin}, "db", "backup-keep", "2"), "are deleted once the next one is stored")
+	require.Contains(t, set(api.Caller{Principal: admin}, "db", "backup-keep", "2"), "are deleted once the next one is stored")
 }
 
 func TestBackupThroughAnotherMember(t *testing.T) {

@@ -350,7 +350,7 @@ func TestConfigHidesSecretsFromOperators(t *testing.T) {
 		require.NotContains(t, succeeds(t, p.A, "events", "--all"), "secret")
 
 		asOperator := func(r *v1.DoRequest) *v1.DoResponse {
-			answer, err := p.A.Daemon.Operators().Do(t.Context(), api.Giver{Name: "ann", Role: api.Operator}, r)
+			answer, err := p.A.Daemon.Operators().Do(t.Context(), api.Principal{Name: "ann", Role: api.Operator}, r)
 			require.NoError(t, err)
 			return answer
 		}

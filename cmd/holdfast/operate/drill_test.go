@@ -139,7 +139,7 @@ func TestDrillRefusals(t *testing.T) {
 		}
 		refused("w", `no host "w"`)
 		require.Contains(t, commandOf(t, ms.A, drillOf("b", "")).Text, "field expect")
-		answer, err := ms.A.Daemon.Operators().Do(t.Context(), api.Giver{Name: "night-shift", Role: api.Operator}, drillOf("b", "first"))
+		answer, err := ms.A.Daemon.Operators().Do(t.Context(), api.Principal{Name: "night-shift", Role: api.Operator}, drillOf("b", "first"))
 		require.NoError(t, err)
 		require.Contains(t, answer.Text, "requires an administrator")
 

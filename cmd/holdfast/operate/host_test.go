@@ -82,10 +82,10 @@ func TestMemberWithoutAHelperIsNotChanged(t *testing.T) {
 func TestRootsRightsNeedRootsPassword(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
 		p := startManagedPool(t)
-		admin := api.Giver{Name: "ann", Role: api.Admin}
+		admin := api.Principal{Name: "ann", Role: api.Admin}
 		give := func(r *v1.DoRequest, password string) *v1.DoResponse {
 			r.RootPassword, r.Confirm = password, "b"
-			answer, err := p.A.Daemon.Operators().Do(api.WithCaller(t.Context(), api.Caller{Giver: admin, Via: api.ViaBrowser}), admin, r)
+			answer, err := p.A.Daemon.Operators().Do(api.WithCaller(t.Context(), api.Caller{Principal: admin, Via: api.ViaBrowser}), admin, r)
 			require.NoError(t, err)
 			return answer
 		}

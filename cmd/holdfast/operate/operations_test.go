@@ -212,7 +212,7 @@ func TestOperationsAreBoundedAndKeepSecrets(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
 		p, running := blockedMaintenance(t)
 		do := func(r *v1.DoRequest) *v1.DoResponse {
-			answer, err := p.A.Daemon.Operators().Do(t.Context(), api.Giver{Name: "root", Role: api.Admin}, r)
+			answer, err := p.A.Daemon.Operators().Do(t.Context(), api.Principal{Name: "root", Role: api.Admin}, r)
 			require.NoError(t, err)
 			return answer
 		}

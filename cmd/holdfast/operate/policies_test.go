@@ -175,7 +175,7 @@ func testGroupsAndApart(t *testing.T) {
 	require.Contains(t, succeeds(t, p.B, "set", "w", "site=south"), "the witness w shares site south with a host of a split pair")
 
 	asOperator := func(r *v1.DoRequest) string {
-		answer, err := p.B.Daemon.Operators().Do(t.Context(), api.Giver{Name: "ann", Role: api.Operator}, r)
+		answer, err := p.B.Daemon.Operators().Do(t.Context(), api.Principal{Name: "ann", Role: api.Operator}, r)
 		require.NoError(t, err)
 		return answer.Text
 	}
@@ -220,7 +220,7 @@ func testApply(t *testing.T) {
 	require.Contains(t, isRefused(t, p.B, "apply", savedAs(t, "f", "\n[host.db]\nsite = 'x'")), "f, line 2, column 7: db is a VM")
 	require.Contains(t, isRefused(t, p.B, "apply", savedAs(t, "f", "[host.a]\nsite = 'Z\xfcrich'")), "line 2, column 10: this is not UTF-8")
 	stale := &v1.DoRequest{Order: &v1.DoRequest_Apply{Apply: &v1.Apply{File: "#", Revision: "other"}}}
-	answer, err := p.B.Daemon.Operators().Do(t.Context(), api.Giver{Role: api.Admin}, stale)
+	answer, err := p.B.Daemon.Operators().Do(t.Context(), api.Principal{Role: api.Admin}, stale)
 	require.NoError(t, err)
 	require.Equal(t, "CHANGED", answer.Code)
 

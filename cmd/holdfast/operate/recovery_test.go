@@ -328,7 +328,7 @@ func testRecoveryAsOperator(t *testing.T) {
 	s := newTwoSites(t)
 	succeeds(t, s.A, "recovery", "add", "db", "--on", "c", "--bridge", "xenbr0=br1")
 	asOperator := func(r *v1.DoRequest) *v1.DoResponse {
-		answer, err := s.A.Daemon.Operators().Do(t.Context(), api.Giver{Name: "ann", Role: api.Operator}, r)
+		answer, err := s.A.Daemon.Operators().Do(t.Context(), api.Principal{Name: "ann", Role: api.Operator}, r)
 		require.NoError(t, err)
 		return answer
 	}

@@ -247,7 +247,7 @@ func TestRestartDaemonChecksForItself(t *testing.T) {
 		require.Contains(t, commandOf(t, ms.A, restartOf("b")).Text, "already runs")
 		ms.install("1.1", ms.all()...)
 
-		answer, err := ms.A.Daemon.Operators().Do(t.Context(), api.Giver{Name: "night-shift", Role: api.Operator}, restartOf("w"))
+		answer, err := ms.A.Daemon.Operators().Do(t.Context(), api.Principal{Name: "night-shift", Role: api.Operator}, restartOf("w"))
 		require.NoError(t, err)
 		require.Contains(t, answer.Text, "requires an administrator")
 

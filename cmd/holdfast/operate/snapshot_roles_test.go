@@ -14,7 +14,7 @@ func TestOperatorCannotLoseSnapshots(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
 		g := createdGuest(t, "none")
 		asOperator := func(r *v1.DoRequest) string {
-			answer, err := g.B.Daemon.Operators().Do(t.Context(), api.Giver{Name: "ann", Role: api.Operator}, r)
+			answer, err := g.B.Daemon.Operators().Do(t.Context(), api.Principal{Name: "ann", Role: api.Operator}, r)
 			require.NoError(t, err)
 			return answer.Text
 		}

@@ -17,7 +17,7 @@ func TestUpgradeRole(t *testing.T) {
 	t.Parallel()
 	handler := api.Handler(daemontest.Start(t).A.Daemon.Operators())
 	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		handler.ServeHTTP(w, r.WithContext(api.WithGiver(r.Context(), api.Giver{Name: "night-shift", Role: api.Operator})))
+		handler.ServeHTTP(w, r.WithContext(api.WithPrincipal(r.Context(), api.Principal{Name: "night-shift", Role: api.Operator})))
 	})}
 	socket := filepath.Join(t.TempDir(), "sock")
 	listener, err := net.Listen("unix", socket)

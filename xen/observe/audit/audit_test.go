@@ -27,8 +27,8 @@ func actions(t *testing.T, m *daemontest.Member) (all []string) {
 }
 
 // call sends a request through the whole API, and returns the HTTP status.
-func call(t *testing.T, m *daemontest.Member, caller api.Giver, route, body string) int {
-	r := httptest.NewRequestWithContext(api.WithGiver(t.Context(), caller), http.MethodPost, "/holdfast.v1.Pool/"+route, strings.NewReader(body))
+func call(t *testing.T, m *daemontest.Member, caller api.Principal, route, body string) int {
+	r := httptest.NewRequestWithContext(api.WithPrincipal(t.Context(), caller), http.MethodPost, "/holdfast.v1.Pool/"+route, strings.NewReader(body))
 	r.Header.Set("Content-Type", "application/json")
 	w := httptest.NewRecorder()
 	api.Handler(m.Daemon.Operators()).ServeHTTP(w, r)
@@ -37,9 +37,9 @@ func call(t *testing.T, m *daemontest.Member, caller api.Giver, route, body stri
 }
 
 var (
-	admin    = api.Giver{Name: "it", Role: api.Admin}
-	operator = api.Giver{Name: "night-shift", Role: api.Operator}
-	viewer   = api.Giver{Name: "ward", Role: api.Viewer}
+	admin    = api.Principal{Name: "it", Role: api.Admin}
+	operator = api.Principal{Name: "night-shift", Role: api.Operator}
+	viewer   = api.Principal{Name: "ward", Role: api.Viewer}
 )
 
 func TestEveryMemberHasEachActionOnce(t *testing.T) {
@@ -79,7 +79,7 @@ func TestRefusalsAreEvents(t *testing.T) {
 		p.A.Protect("db", "ha")
 		time.Sleep(time.Second)
 		require.Equal(t, http.StatusForbidden, call(t, p.A, viewer, "Do", `{"clear": {}}`))
-		require.Equal(t, http.StatusForbidden, call(t, p.A, api.Giver{Name: "nobody"}, "Status", `{}`), "a question is no action")
+		require.Equal(t, http.StatusForbidden, call(t, p.A, api.Principal{Name: "nobody"}, "Status", `{}`), "a question is no action")
 		call(t, p.A, operator, "Do", `{"forget": {"vm": "db"}, "dryRun": true}`)
 		call(t, p.A, operator, "Do", `{"forget": {"vm": "db"}}`)
 		call(t, p.A, operator, "Do", `{"protect": {"vm": "new", "level": "ha", "config": "vncpasswd = 'x'"}}`)

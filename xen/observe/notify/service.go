@@ -202,7 +202,7 @@ func (s Service) Status(ctx context.Context, _ *connect.Request[v1.AlertStatusRe
 
 // Test implements holdfastv1connect.AlertsHandler.
 func (s Service) Test(ctx context.Context, _ *connect.Request[v1.AlertTestRequest]) (*connect.Response[v1.AlertTestResponse], error) {
-	return api.Answer(s.test(ctx, api.GiverOf(ctx).Name))
+	return api.Answer(s.test(ctx, api.PrincipalOf(ctx).Name))
 }
 
 func (n *Notifier) test(ctx context.Context, author string) (*v1.AlertTestResponse, error) {

@@ -82,7 +82,7 @@ func (c *Collector) filesOf(ctx context.Context, member string) (files []*v1.Sup
 	} else if files, err = c.fetch(ctx, member); err != nil {
 		return nil, err
 	}
-	author := api.GiverOf(ctx).Name
+	author := api.PrincipalOf(ctx).Name
 	c.cfg.Events.Action(author, "", member, "%s collected the files of %s for a support bundle.", author, member)
 	return files, nil
 }

@@ -82,7 +82,7 @@ func (l *Library) begin(ctx context.Context, r *v1.BeginDiscRequest) (*v1.BeginD
 		c.Images = after.Images
 		return nil
 	})
-	if author := api.GiverOf(ctx).Name; err == nil && i.Attempt == 1 {
+	if author := api.PrincipalOf(ctx).Name; err == nil && i.Attempt == 1 {
 		l.cfg.Events.Action(author, "", "", "%s began to upload the ISO image %s.", author, i.Name)
 	}
 	return begun, err
@@ -158,7 +158,7 @@ func (l *Library) Delete(ctx context.Context, r *connect.Request[v1.DeleteDiscRe
 		return api.Answer(&v1.DeleteDiscResponse{}, refused)
 	}
 	err := l.update(ctx, remove)
-	if author := api.GiverOf(ctx).Name; err == nil {
+	if author := api.PrincipalOf(ctx).Name; err == nil {
 		l.cfg.Events.Action(author, "", "", "%s deleted the ISO image %s.", author, r.Msg.Name)
 	}
 	return api.Answer(&v1.DeleteDiscResponse{}, err)

@@ -40,7 +40,7 @@ func (s *Store) Begin(ctx context.Context, r *connect.Request[v1.BeginUploadRequ
 	if s.release(u, err != nil); err != nil {
 		return nil, refuse("this host cannot store the upload: %w", err)
 	}
-	author := api.GiverOf(ctx).Name
+	author := api.PrincipalOf(ctx).Name
 	s.cfg.Events.Action(author, "", "", "%s began to upload %q for an import.", author, u.main[0])
 	return connect.NewResponse(&v1.Upload{Id: u.id}), nil
 }

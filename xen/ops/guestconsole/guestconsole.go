@@ -73,7 +73,7 @@ func refuse(code connect.Code, format string, args ...any) *connect.Error {
 }
 
 // ServeGuestConsole implements api.GuestConsoleServer.
-func (s *Service) ServeGuestConsole(ctx context.Context, giver api.Giver, vm string, console api.GuestConsole) (*api.GuestStream, *connect.Error) {
+func (s *Service) ServeGuestConsole(ctx context.Context, principal api.Principal, vm string, console api.GuestConsole) (*api.GuestStream, *connect.Error) {
 	n := s.cfg.Node
 	var c pool.Config
 	var host string
@@ -105,7 +105,7 @@ func (s *Service) ServeGuestConsole(ctx context.Context, giver api.Giver, vm str
 	default:
 		return nil, refusal
 	}
-	s.cfg.Events.Action(giver.Name, vm, "", "%s opened the %s of %s on %s.", giver.Name, console.Name(), vm, host)
+	s.cfg.Events.Action(principal.Name, vm, "", "%s opened the %s of %s on %s.", principal.Name, console.Name(), vm, host)
 	return &api.GuestStream{ReadWriteCloser: conn, Host: host, Level: c.Level.String()}, nil
 }
 

@@ -48,7 +48,7 @@ type Config struct {
 
 	// Status and Do are those of api.Member.
 	Status func(context.Context) (*v1.StatusResponse, error)
-	Do     func(context.Context, api.Giver, *v1.DoRequest) (*v1.DoResponse, error)
+	Do     func(context.Context, api.Principal, *v1.DoRequest) (*v1.DoResponse, error)
 	// Unmanaged returns the guests of a host that are not the pool's.
 	Unmanaged func(context.Context, model.NodeID) ([]string, error)
 	// Reboot is power.Controller.Reboot.

@@ -274,7 +274,7 @@ func (s *Service) refuseStoppingGuests(ctx context.Context, r *record, host mode
 
 // give runs a command in the name of the rollout's author, and waits for its answer. It cancels one that outlasts the rollout's step.
 func (s *Service) give(ctx context.Context, r *record, command *v1.DoRequest) (*v1.DoResponse, error) {
-	author := api.Giver{Name: r.Author, Role: api.Admin}
+	author := api.Principal{Name: r.Author, Role: api.Admin}
 	for command.OrderId = rand.Text(); ; {
 		answer, err := s.cfg.Do(ctx, author, command)
 		if err != nil || answer.State != v1.DoResponse_ACCEPTED {
@@ -282,7 +282,7 @@ func (s *Service) give(ctx context.Context, r *record, command *v1.DoRequest) (*
 		}
 		if err := s.checkCurrent(r); err != nil {
 			cancellation := connect.NewRequest(&v1.CancelOperationRequest{Id: answer.OperationId})
-			_, _ = s.cfg.Operations.Cancel(api.WithGiver(ctx, author), cancellation) // one that cannot be cancelled is almost over
+			_, _ = s.cfg.Operations.Cancel(api.WithPrincipal(ctx, author), cancellation) // one that cannot be cancelled is almost over
 			return nil, err
 		}
 	}

@@ -120,7 +120,7 @@ func receiveBackup(conn net.Conn, to io.Writer) (*v1.DoResponse, error) {
 
 // serveBackup is the other side of backUpAnywhere. After an error it has nobody to tell, and closes the connection.
 func (m *backupCommands) serveBackup(ctx context.Context, _ model.NodeID, f *forwarded, conn net.Conn) {
-	r := request{&v1.DoRequest{}, api.Giver{Name: f.Principal, Role: f.Role}}
+	r := request{&v1.DoRequest{}, api.Principal{Name: f.Principal, Role: f.Role}}
 	if lenient.Unmarshal(f.Request, r.DoRequest) != nil {
 		return
 	}

@@ -26,7 +26,7 @@ var passing = []string{codeName(model.CodeBusy), codeName(model.CodeNotHere), co
 
 // WriteBackup is backup.Config.Write.
 func (m *Manager) WriteBackup(ctx context.Context, vm string, to io.Writer, progress func(percent uint32)) (instant time.Time, err error) {
-	r := request{&v1.DoRequest{Order: &v1.DoRequest_Backup{Backup: &v1.Backup{Vm: vm}}}, api.Giver{Role: api.Admin}}
+	r := request{&v1.DoRequest{Order: &v1.DoRequest_Backup{Backup: &v1.Backup{Vm: vm}}}, api.Principal{Role: api.Admin}}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // ends abortWhenLost
 	p, err := m.backups.planInLoop(r, m.backups.planBackup)

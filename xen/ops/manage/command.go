@@ -17,7 +17,7 @@ import (
 // request is a command and the principal who gave it.
 type request struct {
 	*v1.DoRequest
-	principal api.Giver
+	principal api.Principal
 }
 
 // field returns the field of DoRequest.order that is set, or nil.

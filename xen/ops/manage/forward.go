@@ -163,14 +163,14 @@ func noAnswerFrom(host string, sent bool) *v1.DoResponse {
 
 // answerForwarded is the other side of forward.
 func (m *runner) answerForwarded(ctx context.Context, _ model.NodeID, f *forwarded) (*json.RawMessage, error) {
-	r := request{&v1.DoRequest{}, api.Giver{Name: f.Principal, Role: f.Role}}
+	r := request{&v1.DoRequest{}, api.Principal{Name: f.Principal, Role: f.Role}}
 	if err := lenient.Unmarshal(f.Request, r.DoRequest); err != nil {
 		return nil, err
 	}
 	if !m.commandOf(r).forwards() {
 		return nil, errors.New("that command cannot be forwarded")
 	}
-	answer, err := m.do(api.WithCaller(ctx, api.Caller{Giver: r.principal, Via: f.Via}), r)
+	answer, err := m.do(api.WithCaller(ctx, api.Caller{Principal: r.principal, Via: f.Via}), r)
 	if err != nil {
 		return nil, err
 	}

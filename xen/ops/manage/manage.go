@@ -196,7 +196,7 @@ func (m *Manager) Invite(ctx context.Context, r *v1.InviteRequest) (*v1.InviteRe
 	case err != nil:
 		return nil, err
 	}
-	if author := api.GiverOf(ctx).Name; author != "" {
+	if author := api.PrincipalOf(ctx).Name; author != "" {
 		m.cfg.Events.Action(author, "", "", "%s invited a machine to join the pool as %s.", author, strings.TrimSpace(r.Role+" "+r.Name))
 	}
 	return &v1.InviteResponse{Token: token}, nil
@@ -212,7 +212,7 @@ func (m *Manager) invite(ctx context.Context, role member.Role, r *v1.InviteRequ
 		if err != nil {
 			return "", err
 		}
-		author := api.GiverOf(ctx).Name
+		author := api.PrincipalOf(ctx).Name
 		m.cfg.Events.Action(author, "", renamed, "%s renamed the unreachable host %s to %s, in order to replace it.", author, r.Name, renamed)
 	}
 	return m.cfg.Cluster.Invite(ctx, role, r.Name)
@@ -245,14 +245,14 @@ func (m *Manager) GoOn(context.Context) (*v1.GoOnResponse, error) {
 }
 
 // Do runs a command, and waits a while for its answer. A command with an OrderId that is known is not run again.
-func (m *Manager) Do(ctx context.Context, principal api.Giver, command *v1.DoRequest) (*v1.DoResponse, error) {
+func (m *Manager) Do(ctx context.Context, principal api.Principal, command *v1.DoRequest) (*v1.DoResponse, error) {
 	r := request{command, principal}
 	answer, err := m.runner.dispatch(ctx, r, true)
 	return withSubject(r, answer), err
 }
 
 // Denied implements api.Auditor.
-func (m *Manager) Denied(caller api.Giver, route string) {
+func (m *Manager) Denied(caller api.Principal, route string) {
 	m.cfg.Events.Denied(caller.Name, "", "", "the call "+strings.TrimPrefix(route, "/holdfast.v1."))
 }
 

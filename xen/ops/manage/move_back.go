@@ -189,7 +189,7 @@ func (m *moveCommands) migrateLive(vm, host string) error {
 	var refusal error
 	if err := m.node.Do(func() {
 		if m.node.Pool().VM(m.node.FindVM(vm)).Primary != m.node.FindMember(host) { // a policy may have been faster
-			p, refusal = m.runner.plan(request{&v1.DoRequest{Order: &v1.DoRequest_Migrate{Migrate: migrate}}, api.Giver{Role: api.Operator}}, m.planMigrate)
+			p, refusal = m.runner.plan(request{&v1.DoRequest{Order: &v1.DoRequest_Migrate{Migrate: migrate}}, api.Principal{Role: api.Operator}}, m.planMigrate)
 		}
 	}); err != nil || p == nil {
 		return errors.Join(err, refusal)

@@ -24,7 +24,7 @@ import (
 	"holdfast/xen/pool/overrides"
 )
 
-var admin = api.Giver{Name: "root", Role: api.Admin}
+var admin = api.Principal{Name: "root", Role: api.Admin}
 
 // startAlone returns the Manager of a member without guests that is a pool by itself, and has quorum. It needs a synctest bubble.
 func startAlone(t *testing.T) *Manager {

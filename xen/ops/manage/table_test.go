@@ -36,7 +36,7 @@ func TestEveryCommandHasARow(t *testing.T) {
 // give another refusal.
 func TestRoleIsCheckedBeforeInspection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m, operator := startAlone(t), api.Giver{Name: "ann", Role: api.Operator}
+		m, operator := startAlone(t), api.Principal{Name: "ann", Role: api.Operator}
 		for body, line := range map[string]string{
 			`"protectGuest": {"vm": "db", "level": "ha", "on": "b", "boot": true}`: "protect db ha --on b --boot",
 			`"protectShared": {"vm": "db", "level": "restart", "config": "x"}`:     "protect db restart --shared",
@@ -61,7 +61,7 @@ func TestRoleIsCheckedBeforeInspection(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, "sudo holdfast backup db FILE", answer.Next)
 
-		answer, err = m.Do(t.Context(), api.Giver{Name: "ward", Role: api.Viewer}, &v1.DoRequest{Order: &v1.DoRequest_Clear{}})
+		answer, err = m.Do(t.Context(), api.Principal{Name: "ward", Role: api.Viewer}, &v1.DoRequest{Order: &v1.DoRequest_Clear{}})
 		require.NoError(t, err)
 		require.Equal(t, "ward may not run commands.", answer.Text)
 	})
@@ -78,7 +78,7 @@ func TestRoleIsCheckedAgainAfterInspection(t *testing.T) {
 				return m.planClear, nil
 			},
 		}
-		answer, err := m.Do(t.Context(), api.Giver{Name: "ann", Role: api.Operator}, &v1.DoRequest{Order: &v1.DoRequest_Clear{Clear: &v1.Clear{}}})
+		answer, err := m.Do(t.Context(), api.Principal{Name: "ann", Role: api.Operator}, &v1.DoRequest{Order: &v1.DoRequest_Clear{Clear: &v1.Clear{}}})
 		require.NoError(t, err)
 		require.Equal(t, "ann may not run this command: it requires an administrator.", answer.Text)
 	})

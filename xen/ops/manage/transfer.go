@@ -29,7 +29,7 @@ type backupCommands struct {
 var _ api.Transferer = (*Manager)(nil)
 
 // Download implements api.Transferer.
-func (m *Manager) Download(ctx context.Context, principal api.Giver, command *v1.DoRequest, to io.Writer) (*v1.DoResponse, error) {
+func (m *Manager) Download(ctx context.Context, principal api.Principal, command *v1.DoRequest, to io.Writer) (*v1.DoResponse, error) {
 	r := request{command, principal}
 	return m.backups.transfer(ctx, r, r.GetBackup() != nil, func(ctx context.Context) (*v1.DoResponse, error) {
 		return m.backups.backUpAnywhere(ctx, r, to)
@@ -37,7 +37,7 @@ func (m *Manager) Download(ctx context.Context, principal api.Giver, command *v1
 }
 
 // Upload implements api.Transferer.
-func (m *Manager) Upload(ctx context.Context, principal api.Giver, command *v1.DoRequest, from io.Reader) (*v1.DoResponse, error) {
+func (m *Manager) Upload(ctx context.Context, principal api.Principal, command *v1.DoRequest, from io.Reader) (*v1.DoResponse, error) {
 	r := request{command, principal}
 	return m.backups.transfer(ctx, r, r.GetRestore() != nil, func(ctx context.Context) (*v1.DoResponse, error) {
 		return m.backups.restore(ctx, r, from)

@@ -93,7 +93,7 @@ func (s *Service) create(ctx context.Context, p *probe) (*none, error) {
 // do runs a command to its end. Any outcome but DONE is an error.
 func (s *Service) do(ctx context.Context, author string, r *v1.DoRequest) (*v1.DoResponse, error) {
 	for r.OrderId, r.WithinSeconds = rand.Text(), 60; ; {
-		switch answer, err := s.cfg.Do(ctx, api.Giver{Name: author, Role: api.Admin}, r); {
+		switch answer, err := s.cfg.Do(ctx, api.Principal{Name: author, Role: api.Admin}, r); {
 		case err != nil, answer.State == v1.DoResponse_DONE:
 			return answer, err
 		case answer.State != v1.DoResponse_ACCEPTED:

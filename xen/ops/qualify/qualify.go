@@ -42,7 +42,7 @@ type Config struct {
 	Volumes    *volume.Store
 	Hypervisor hypervisor.Hypervisor // nil on a witness
 	// Do runs an operator's command.
-	Do func(context.Context, api.Giver, *v1.DoRequest) (*v1.DoResponse, error)
+	Do func(context.Context, api.Principal, *v1.DoRequest) (*v1.DoResponse, error)
 
 	// Root, Version and Boot are daemon.Config's SystemRoot, Version and Boot.
 	Root, Version, Boot string
@@ -180,7 +180,7 @@ func (s *Service) Begin(ctx context.Context, r *connect.Request[v1.Qualification
 		}
 		return err
 	})
-	if author := api.GiverOf(ctx).Name; err == nil {
+	if author := api.PrincipalOf(ctx).Name; err == nil {
 		s.cfg.Events.Action(author, "", "", "%s began to qualify %s and %s.", author, answer.Hosts[0].Name, answer.Hosts[1].Name)
 	}
 	return reply(answer, err)
@@ -202,7 +202,7 @@ func (s *Service) CreateProbe(ctx context.Context, r *connect.Request[v1.CreateP
 	}
 	p := probe{
 		Name: probeName(r.Msg.Type), Type: r.Msg.Type, MemoryMiB: r.Msg.MemoryMib, VCPUs: r.Msg.Vcpus, Bridge: r.Msg.Bridge,
-		Second: self.name, Author: api.GiverOf(ctx).Name,
+		Second: self.name, Author: api.PrincipalOf(ctx).Name,
 	}
 	err = s.onBoth(r.Msg.Run, func(_ int, h host) error {
 		_, err := ask[none](ctx, s, h, methodMark, p, slowCall)

@@ -136,7 +136,7 @@ type verdict struct {
 // Supersede cancels an operation that is in the way of a principal's command, whichever role it has needed. It waits a while for its end.
 // One that a slow disk keeps running for longer is cancelled all the same, and takes no further step. It is not for the loop.
 func (r *Registry) Supersede(ctx context.Context, id, principal string) error {
-	_, err := r.cancel(ctx, id, api.Caller{Giver: api.Giver{Name: principal, Role: api.Admin}})
+	_, err := r.cancel(ctx, id, api.Caller{Principal: api.Principal{Name: principal, Role: api.Admin}})
 	return err
 }
 

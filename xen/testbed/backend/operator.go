@@ -28,7 +28,7 @@ const (
 	maxLooks = 3
 )
 
-var administrator = api.Giver{Name: "script", Role: api.Admin}
+var administrator = api.Principal{Name: "script", Role: api.Admin}
 
 var methods = map[faults.Move]v1.Migration_Method{faults.MoveLive: v1.Migration_LIVE, faults.MoveShutdown: v1.Migration_SHUTDOWN}
 

@@ -143,7 +143,7 @@ func TestSharedStorageIsRefused(t *testing.T) {
 		r.GetProtectShared().Level = "ha"
 		p.answer(r, refused, "can only have level restart")
 
-		operators, operator := p.b.process.daemon.Operators(), api.Giver{Name: "ann", Role: api.Operator}
+		operators, operator := p.b.process.daemon.Operators(), api.Principal{Name: "ann", Role: api.Operator}
 		denied := outside(p, func() (*v1.DoResponse, error) { return operators.Do(p.ctx, operator, p.protectRequest()) })
 		require.Contains(t, denied.Text, "requires an administrator")
 

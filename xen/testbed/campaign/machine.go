@@ -317,7 +317,7 @@ func (m *machine) serve(p *process, d *daemon.Daemon) {
 	if err != nil {
 		return // it was killed
 	}
-	root := func(net.Conn) (api.Giver, error) { return api.Giver{Name: "root", Role: api.Admin}, nil }
+	root := func(net.Conn) (api.Principal, error) { return api.Principal{Name: "root", Role: api.Admin}, nil }
 	server := api.Serve(listener, d.Operators(), m.w.log.With("at", m.label), root)
 	context.AfterFunc(p.ctx, func() { _ = server.Close() })
 	m.w.locked(func() { p.daemon, m.w.joinedAt = d, time.Now() })

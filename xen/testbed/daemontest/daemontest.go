@@ -406,7 +406,7 @@ func (m *Member) listen(operators api.Member, log *slog.Logger) (*api.Server, er
 	if err != nil {
 		return nil, err
 	}
-	return api.Serve(l, operators, log, func(net.Conn) (api.Giver, error) { return api.Giver{Name: "root", Role: api.Admin}, nil }), nil
+	return api.Serve(l, operators, log, func(net.Conn) (api.Principal, error) { return api.Principal{Name: "root", Role: api.Admin}, nil }), nil
 }
 
 var errStopped = errors.New("stopped by the test")

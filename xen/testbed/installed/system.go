@@ -83,7 +83,7 @@ func (s system) StartDaemon(context.Context) error {
 		stop()
 		return errors.Join(err, listener.Close())
 	case d := <-started:
-		server := api.Serve(listener, d.Operators(), cfg.Log, func(net.Conn) (api.Giver, error) { return api.Giver{Name: "root", Role: api.Admin}, nil })
+		server := api.Serve(listener, d.Operators(), cfg.Log, func(net.Conn) (api.Principal, error) { return api.Principal{Name: "root", Role: api.Admin}, nil })
 		s.stopDaemon = func() {
 			_, _ = server.Close(), listener.Close()
 			stop()

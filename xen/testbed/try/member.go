@@ -39,7 +39,7 @@ var machines = []machine{
 }
 
 // visitor is whoever uses a member's socket, which only the owner of the pool's folder can reach.
-var visitor = api.Giver{Name: "visitor", Role: api.Admin}
+var visitor = api.Principal{Name: "visitor", Role: api.Admin}
 
 // Member is a simulated machine.
 type Member struct {
@@ -145,7 +145,7 @@ func (m *Member) powerOn() error {
 		r.end()
 		return fmt.Errorf("%w; if the path is too long, set TMPDIR to a shorter one", err)
 	}
-	r.api = api.Serve(listener, r.daemon.Operators(), cfg.Log, func(net.Conn) (api.Giver, error) { return visitor, nil })
+	r.api = api.Serve(listener, r.daemon.Operators(), cfg.Log, func(net.Conn) (api.Principal, error) { return visitor, nil })
 	context.AfterFunc(r.ctx, func() { _ = r.api.Close() })
 	r.handler = m.handler(r.daemon)
 	m.running.Store(r)

@@ -57,7 +57,7 @@ func (p *Pool) setPower(r *http.Request) error {
 		return connect.NewError(connect.CodeInvalidArgument, errors.New(`the request needs "on": true or false`))
 	}
 	// A member without quorum makes every browser a viewer. So a viewer may power a machine on, or nobody could end that state.
-	if !*request.On && api.GiverOf(r.Context()).Role < api.Operator {
+	if !*request.On && api.PrincipalOf(r.Context()).Role < api.Operator {
 		return connect.NewError(connect.CodePermissionDenied, errors.New("cutting the power needs an operator, and a member with quorum"))
 	}
 	err := p.SetPower(request.Member, *request.On)

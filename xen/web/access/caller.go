@@ -40,7 +40,7 @@ func (c *Caller) makers() []maker {
 
 // Effective returns the caller as the API sees it. A member without quorum may have missed a removal, so it lets nobody change anything.
 func (m *Manager) Effective(c *Caller) api.Caller {
-	g := api.Caller{Giver: api.Giver{Name: c.Name, Role: c.Granted}, Via: api.ViaBearer}
+	g := api.Caller{Principal: api.Principal{Name: c.Name, Role: c.Granted}, Via: api.ViaBearer}
 	if c.session != nil {
 		g.Via = api.ViaBrowser
 	}

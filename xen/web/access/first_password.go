@@ -69,7 +69,7 @@ func (m *Manager) hashReplacement(ctx context.Context, a account, text string) (
 
 // replaceFirstPassword gives the user of a ticket a new password, and ends the sessions that the first one has opened.
 func (m *Manager) replaceFirstPassword(ctx context.Context, t *ticket, checked account, hash string) error {
-	self := Author{Caller: api.Caller{Giver: api.Giver{Name: t.User}}}
+	self := Author{Caller: api.Caller{Principal: api.Principal{Name: t.User}}}
 	err := m.changeAccount(ctx, permit{author: self, user: t.User, proven: checked.Hash}, func(a *account) error {
 		a.Hash, a.First = hash, false
 		return nil

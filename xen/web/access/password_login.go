@@ -21,7 +21,7 @@ type PasswordLogIn struct {
 	// WrongCodes returns the budget of wrong codes for a user's ID, which changes with the password.
 	WrongCodes func(userID string) *rate.Limiter
 	// Allow may refuse a log-in that would succeed.
-	Allow func(api.Giver) error
+	Allow func(api.Principal) error
 }
 
 // LogInWithPassword returns a session's cookie, or ErrCodeRequired or ErrNewPasswordRequired if only that is missing. An unknown user,
@@ -41,7 +41,7 @@ func (m *Manager) LogInWithPassword(ctx context.Context, r PasswordLogIn) (cooki
 	if err != nil {
 		return "", nil, err
 	}
-	if err := r.Allow(api.Giver{Name: u.Name, Role: u.role()}); err != nil {
+	if err := r.Allow(api.Principal{Name: u.Name, Role: u.role()}); err != nil {
 		return "", nil, err
 	}
 	s, now := m.State(), m.cfg.Clock()
@@ -122,7 +122,7 @@ func (m *Manager) spendCode(ctx context.Context, t *ticket, checked account, ste
 		t.Role = api.Viewer
 		return nil
 	}
-	self := Author{Caller: api.Caller{Giver: api.Giver{Name: t.User}}}
+	self := Author{Caller: api.Caller{Principal: api.Principal{Name: t.User}}}
 	return m.changeAccount(ctx, permit{author: self, user: t.User, proven: checked.Hash}, func(a *account) error {
 		if a.TOTP != checked.TOTP || step <= a.Step {
 			return errCodeUsed

@@ -127,7 +127,7 @@ type Client struct {
 }
 
 // LogIn exchanges a link's secret for a session's cookie. allow may refuse a log-in that would succeed, which leaves the link unspent.
-func (m *Manager) LogIn(secret string, from Client, allow func(api.Giver) error) (cookie string, c *Caller, err error) {
+func (m *Manager) LogIn(secret string, from Client, allow func(api.Principal) error) (cookie string, c *Caller, err error) {
 	s, err := m.Refresh()
 	if err != nil {
 		return "", nil, err
@@ -141,7 +141,7 @@ func (m *Manager) LogIn(secret string, from Client, allow func(api.Giver) error)
 		end := now.Add(s.Session).Unix()
 		t.Session, t.SessionEnd = t.Nonce, min(end, cmp.Or(t.SessionEnd, end))
 	}
-	if err := m.ledger.admit(t, now, func() error { return allow(api.Giver{Name: t.User, Role: s.roleOf(t)}) }); err != nil {
+	if err := m.ledger.admit(t, now, func() error { return allow(api.Principal{Name: t.User, Role: s.roleOf(t)}) }); err != nil {
 		return "", nil, err
 	}
 	return m.beginSession(s, t, "", from)

@@ -214,7 +214,7 @@ func TestLoopbackConsole(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
 		p := daemontest.Start(t)
 		extra := map[string]http.Handler{"/who": http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			_, _ = io.WriteString(w, api.GiverOf(r.Context()).Name)
+			_, _ = io.WriteString(w, api.PrincipalOf(r.Context()).Name)
 		})}
 		a, w := p.A.Daemon.LoopbackConsole("127.0.0.1:8001", extra), p.W.Daemon.LoopbackConsole("127.0.0.1:8003", extra)
 		link, err := p.A.Daemon.ConsoleLink(t.Context(), "visitor", api.Admin)

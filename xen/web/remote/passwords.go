@@ -42,7 +42,7 @@ func (s passwordService) LogIn(ctx context.Context, r *connect.Request[v1.Passwo
 			return err
 		}
 		c.setCookie(response.Header(), cookie)
-		response.Msg.Session = s.session(s.cfg.Access.Effective(caller).Giver, caller)
+		response.Msg.Session = s.session(s.cfg.Access.Effective(caller).Principal, caller)
 		return nil
 	})
 	switch {
@@ -92,7 +92,7 @@ func (s passwordService) Remove(ctx context.Context, r *connect.Request[v1.Remov
 }
 
 func (s passwordService) NewTOTP(ctx context.Context, _ *connect.Request[v1.NewTOTPRequest]) (*connect.Response[v1.NewTOTPResponse], error) {
-	by := api.GiverOf(ctx)
+	by := api.PrincipalOf(ctx)
 	if err := s.allowLogIn(by); err != nil { // drawing the QR code takes milliseconds
 		return nil, err
 	}

@@ -81,7 +81,7 @@ func attempt(ctx context.Context, logIn func(*call) error) error {
 }
 
 // allowLogIn counts a log-in or a link. Administrators are exempt: they can cause any number of events anyway.
-func (s *Server) allowLogIn(user api.Giver) error {
+func (s *Server) allowLogIn(user api.Principal) error {
 	if user.Role == api.Admin || s.limits.logIns.of(user.Name).Allow() {
 		return nil
 	}
@@ -92,7 +92,7 @@ func (s *Server) allowLogIn(user api.Giver) error {
 func (s *Server) allowChange(by access.Author) error {
 	switch {
 	case !by.DryRun:
-		return s.allowLogIn(by.Giver)
+		return s.allowLogIn(by.Principal)
 	case by.Role != api.Admin && s.limits.logIns.of(by.Name).Tokens() < 1:
 		return errTooManyLogIns(by.Name)
 	}
@@ -109,7 +109,7 @@ func (s service) LogIn(ctx context.Context, r *connect.Request[v1.LogInRequest])
 		if err != nil {
 			return err
 		}
-		response = connect.NewResponse(s.session(s.cfg.Access.Effective(caller).Giver, caller))
+		response = connect.NewResponse(s.session(s.cfg.Access.Effective(caller).Principal, caller))
 		c.setCookie(response.Header(), value)
 		return nil
 	})
@@ -151,18 +151,18 @@ func (s service) LogOut(ctx context.Context, _ *connect.Request[v1.LogOutRequest
 
 func (s service) WhoAmI(ctx context.Context, _ *connect.Request[v1.WhoAmIRequest]) (*connect.Response[v1.Session], error) {
 	if c, err := remoteCall(ctx); err == nil {
-		response := connect.NewResponse(s.session(api.GiverOf(ctx), c.caller))
+		response := connect.NewResponse(s.session(api.PrincipalOf(ctx), c.caller))
 		response.Header().Set(api.AddressHeader, s.offer.Load().Address)
 		return response, nil
 	}
 	_, err := s.cfg.Access.Refresh()
-	return answer(s.session(api.GiverOf(ctx), nil), err)
+	return answer(s.session(api.PrincipalOf(ctx), nil), err)
 }
 
 // session describes a caller. caller is nil on the Unix socket.
-func (s *Server) session(giver api.Giver, caller *access.Caller) *v1.Session {
+func (s *Server) session(principal api.Principal, caller *access.Caller) *v1.Session {
 	state := s.cfg.Access.State()
-	session := &v1.Session{User: giver.Name, Role: giver.Role.Name(), GrantedRole: giver.Role.Name(), Pool: s.cfg.Pool, Member: state.Self.Name}
+	session := &v1.Session{User: principal.Name, Role: principal.Role.Name(), GrantedRole: principal.Role.Name(), Pool: s.cfg.Pool, Member: state.Self.Name}
 	if caller != nil {
 		session.GrantedRole, session.Expires = caller.Granted.Name(), timestamp(caller.Expires())
 		session.HasPassword, session.HasTotp = state.Factors(caller.Name)
@@ -285,7 +285,7 @@ func (s service) InviteUser(ctx context.Context, r *connect.Request[v1.InviteUse
 	if err != nil {
 		return answer[v1.InviteUserResponse](nil, err)
 	}
-	secret, until, err := s.cfg.Access.Invite(ctx, api.GiverOf(ctx).Name, r.Msg.User, r.Msg.Role, time.Duration(r.Msg.ValidSeconds)*time.Second)
+	secret, until, err := s.cfg.Access.Invite(ctx, api.PrincipalOf(ctx).Name, r.Msg.User, r.Msg.Role, time.Duration(r.Msg.ValidSeconds)*time.Second)
 	pin := sha256.Sum256(state.Authority.Certificate.Raw)
 	token := api.LoginToken{Pool: s.cfg.Pool, Addresses: []string{o.Address}, CA: pin[:], Secret: secret}
 	for _, m := range s.cfg.Access.State().Members {
