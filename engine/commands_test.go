@@ -80,7 +80,7 @@ func TestTimeIsOver(t *testing.T) {
 	require.Empty(t, answers(n))
 	n.now = n.now.Add(time.Second)
 	n.advanceOperations()
-	require.Equal(t, map[uint64]model.Code{1: model.CodeNoMajority}, answers(n))
+	require.Equal(t, map[uint64]model.Code{1: model.CodeNoQuorum}, answers(n))
 	require.Empty(t, n.logCommands)
 
 	for _, faster := range []bool{false, true} {
@@ -98,7 +98,7 @@ func TestTimeIsOver(t *testing.T) {
 			require.Empty(t, answers(n))
 			withdraw := sent.Void()
 			n.apply(n.pool.Applied()+1, withdraw.Encode())
-			require.Equal(t, map[uint64]model.Code{2: model.CodeNoMajority}, answers(n))
+			require.Equal(t, map[uint64]model.Code{2: model.CodeNoQuorum}, answers(n))
 			n.apply(n.pool.Applied()+1, sent.Encode())
 			require.Empty(t, n.pool.Members().Maintenance, "it comes late")
 			n = leading(t)

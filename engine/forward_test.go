@@ -34,7 +34,7 @@ func TestForwardedCommandEnds(t *testing.T) {
 		want   outcomes // empty while the command continues
 	}{
 		"success at the deadline":    {deadline, replies(none), outcomes{1: model.CodeNone}},
-		"refusal":                    {time.Second, replies(noMajority), outcomes{1: model.CodeNoMajority}},
+		"refusal":                    {time.Second, replies(noQuorum), outcomes{1: model.CodeNoQuorum}},
 		"wrong host in time":         {time.Second, replies(wrongHost), outcomes{}},
 		"wrong host at the deadline": {deadline, replies(wrongHost), outcomes{1: model.CodeNotHere}},
 		"silence until the deadline": {deadline, isSilent, outcomes{}},

@@ -30,9 +30,9 @@ type logCommand struct {
 }
 
 var (
-	noMajority = obstacle{Code: model.CodeNoMajority, Why: "the pool has no quorum; restore the connection to another member, and try again"}
-	noMember   = obstacle{Code: model.CodeNoMember, Why: "this member does not belong to the pool; run the command on one that does"}
-	mayCommit  = obstacle{Code: model.CodeNoMajority, Why: "it was proposed before quorum was lost, and may still be carried out; the outcome is reported when quorum returns"}
+	noQuorum  = obstacle{Code: model.CodeNoQuorum, Why: "the pool has no quorum; restore the connection to another member, and try again"}
+	noMember  = obstacle{Code: model.CodeNoMember, Why: "this member does not belong to the pool; run the command on one that does"}
+	mayCommit = obstacle{Code: model.CodeNoQuorum, Why: "it was proposed before quorum was lost, and may still be carried out; the outcome is reported when quorum returns"}
 )
 
 func (c *logCommand) inFlight() bool { return c.proposal.Kind != 0 }
@@ -93,7 +93,7 @@ func (n *Node) proposeWhenReady(c *logCommand) (lifecycle.State, obstacle) {
 		return lifecycle.Finished, reason
 	}
 	if !n.propose(&change) {
-		return lifecycle.Waiting, noMajority
+		return lifecycle.Waiting, noQuorum
 	}
 	if changesVM(change.Kind) && !change.Kind.Recovery() {
 		notice := n.out.Notify(model.NoticeProposed, change.VM, change.Node)
@@ -138,7 +138,7 @@ func (n *Node) waitsFor(c *logCommand) obstacle {
 	case !n.member():
 		return noMember
 	case !n.decidable():
-		return noMajority
+		return noQuorum
 	case slices.ContainsFunc(earlier, c.conflictsWith):
 		return obstacle{Code: model.CodeBusy, Why: "an earlier operation on the VM is pending; try again"}
 	case change.Kind == pool.KindLevel, growsRunningVM:

@@ -136,7 +136,7 @@ func (n *Node) judge(o *model.Command) obstacle {
 		return n.refuseStart(o.VM)
 	}
 	if !n.Decides() {
-		return noMajority
+		return noQuorum
 	}
 	gen := n.pool.VM(o.VM).Gen
 	if o.Expect != 0 && o.Expect != gen {

@@ -7,8 +7,8 @@ type Code uint8
 const (
 	// CodeNone: there is nothing in the way.
 	CodeNone Code = iota
-	// CodeNoMajority: the pool cannot decide.
-	CodeNoMajority
+	// CodeNoQuorum: the pool cannot decide.
+	CodeNoQuorum
 	// CodeOutcomeUnknown: the order may have been carried out; look at what it is about.
 	CodeOutcomeUnknown
 	// CodeOldMember: a member runs a version that does not know this yet.
@@ -64,7 +64,7 @@ const (
 )
 
 var codeNames = [...]string{
-	CodeNone: "none", CodeNoMajority: "no-majority", CodeOutcomeUnknown: "outcome-unknown", CodeOldMember: "old-member", CodeNoMember: "no-member",
+	CodeNone: "none", CodeNoQuorum: "no-majority", CodeOutcomeUnknown: "outcome-unknown", CodeOldMember: "old-member", CodeNoMember: "no-member",
 	CodeUnknownVM: "unknown-vm", CodeUnknownMember: "unknown-member", CodeExists: "exists", CodeChanged: "changed", CodeNoAnswer: "no-answer",
 	CodeNotHere: "not-here", CodeOtherHomeNotReady: "other-home-not-ready", CodeNotProtected: "not-protected", CodeOnlyCopy: "only-copy",
 	CodeRunning: "running", CodeOff: "off", CodeNotOff: "not-off", CodeOutOfService: "out-of-service", CodePolicy: "policy",

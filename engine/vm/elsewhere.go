@@ -78,7 +78,7 @@ func (v *VM) failOver() {
 }
 
 // Undecided is why an order was not carried out that the log had to decide.
-var Undecided = Obstacle{model.CodeNoMajority, "the pool did not decide it in time; try again"}
+var Undecided = Obstacle{model.CodeNoQuorum, "the pool did not decide it in time; try again"}
 
 // beginReturn ends the instance for a fail-back, once little is missing at the former homes; the last point is shipped without it.
 // It reports whether that is under way, so that nothing is to be done for the redundancy.

@@ -155,8 +155,8 @@ func (*holdfast) Protected(ctx context.Context, p *Pool) (State, error) {
 			failures = errors.Join(failures, err)
 			continue
 		}
-		state, majority := stateOf(said, p.Guest.Name, p.Witness != "")
-		if majority {
+		state, quorum := stateOf(said, p.Guest.Name, p.Witness != "")
+		if quorum {
 			return state, nil
 		}
 		missing = state.Missing
@@ -169,7 +169,7 @@ func (*holdfast) Protected(ctx context.Context, p *Pool) (State, error) {
 
 // stateOf reads the status of a pool with one VM, and says whether the member that told it hears a majority.
 // A pool without a witness never calls itself redundant, so there the VM's two copies are all that can be asked.
-func stateOf(text, vm string, witness bool) (state State, majority bool) {
+func stateOf(text, vm string, witness bool) (state State, quorum bool) {
 	var s v1.StatusResponse
 	if err := protojson.Unmarshal([]byte(text), &s); err != nil {
 		return State{Missing: "holdfast status says " + lastLines(text, 1)}, false

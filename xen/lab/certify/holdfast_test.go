@@ -10,7 +10,7 @@ func TestStateOfAPool(t *testing.T) {
 	const redundant = `{"majority": true, "redundant": true, "vms": [{"name": "vm", "state": "REDUNDANT"}]}`
 	for _, c := range []struct {
 		name, text, missing string
-		hopeless, majority  bool
+		hopeless, quorum    bool
 	}{
 		{"redundant", redundant, "", false, true},
 		{"one copy", `{"majority": true, "vms": [{"name": "vm", "state": "ONE_COPY", "note": "b is silent"}]}`, "vm: ONE_COPY; b is silent", false, true},
@@ -20,9 +20,9 @@ func TestStateOfAPool(t *testing.T) {
 		{"another VM", `{"majority": true, "redundant": true, "vms": [{"name": "web", "state": "REDUNDANT"}]}`, "vm is not in the pool", false, true},
 		{"no daemon", "", "holdfast status says ", false, false},
 	} {
-		state, majority := stateOf(c.text, "vm", true)
+		state, hasQuorum := stateOf(c.text, "vm", true)
 		require.Equal(t, State{c.missing, c.hopeless}, state, c.name)
-		require.Equal(t, c.majority, majority, c.name)
+		require.Equal(t, c.quorum, hasQuorum, c.name)
 	}
 }
 

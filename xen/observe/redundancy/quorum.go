@@ -23,8 +23,8 @@ func (e *Evidence) expiringVotes() model.NodeSet {
 	return e.Voters &^ staying
 }
 
-// majority returns how many voters a decision takes.
-func (e *Evidence) majority() int { return e.Voters.Len()/2 + 1 }
+// quorumSize returns how many voters a decision takes.
+func (e *Evidence) quorumSize() int { return e.Voters.Len()/2 + 1 }
 
 // quorum reports whether the pool can decide. The engine also takes a non-voter's word that it hears a majority. That is too little
 // for a status, because a non-voter gets only rare heartbeats from the voters, and notices their loss much later.
@@ -35,7 +35,7 @@ func (e *Evidence) quorum() bool {
 		return e.Decides
 	}
 	for id := range (e.Voters & e.Heard).With(e.Self).All() {
-		if (e.Hears[id] & voting).Len() >= e.majority() {
+		if (e.Hears[id] & voting).Len() >= e.quorumSize() {
 			return true
 		}
 	}
@@ -46,7 +46,7 @@ func (e *Evidence) quorum() bool {
 // with a leader, which then cannot be elected.
 func (e *Evidence) Deadlocked() model.NodeSet {
 	heard := e.Voters & e.Heard
-	if heard.Len() < e.majority() || (heard&^e.Abstaining).Len() >= e.majority() {
+	if heard.Len() < e.quorumSize() || (heard&^e.Abstaining).Len() >= e.quorumSize() {
 		return 0
 	}
 	return heard & e.Abstaining
@@ -67,7 +67,7 @@ func (j *judge) deciders(lost model.NodeID) (members model.NodeSet) {
 				contacts = contacts.With(id)
 			}
 		}
-		if (contacts & able).Len() >= j.majority() {
+		if (contacts & able).Len() >= j.quorumSize() {
 			members |= contacts
 		}
 	}
@@ -87,7 +87,7 @@ func (j *judge) neededForQuorum() (needed model.NodeSet) {
 // untilQuorum completes "until …" with what would restore quorum. Members that do not vote are of no help.
 func (e *Evidence) untilQuorum() string {
 	silent := e.Voters &^ e.Heard
-	lacking := e.majority() - (e.Voters & e.Heard &^ e.CatchingUp).Len()
+	lacking := e.quorumSize() - (e.Voters & e.Heard &^ e.CatchingUp).Len()
 	switch names := e.names(silent); {
 	case lacking <= 0 || lacking > len(names):
 		return "enough voters are in contact and have caught up with the pool's log"

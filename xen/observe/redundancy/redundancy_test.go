@@ -39,7 +39,7 @@ func (e *Evidence) lose(ids ...model.NodeID) {
 	for id := range e.Hears {
 		e.Hears[id] &^= gone
 	}
-	e.Decides = (e.Voters & e.Heard).Len() >= e.majority()
+	e.Decides = (e.Voters & e.Heard).Len() >= e.quorumSize()
 }
 
 func (e *Evidence) cut(x, y model.NodeID) {

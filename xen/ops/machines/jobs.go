@@ -190,7 +190,7 @@ func (s *Service) refuseLossOfLastCopy(ctx context.Context, t Target) error {
 		return nil
 	}
 	if !status.Majority {
-		return upgrade.Refuse(model.CodeNoMajority, "holdfast status", "%s has no quorum, so it cannot tell which copies are current.", status.By)
+		return upgrade.Refuse(model.CodeNoQuorum, "holdfast status", "%s has no quorum, so it cannot tell which copies are current.", status.By)
 	}
 	var only []string
 	if err := s.node.Do(func() {

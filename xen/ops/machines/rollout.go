@@ -326,7 +326,7 @@ func (s *Service) PlanCancel() (*Job, error) {
 	seen := readRecord(s.node)
 	switch {
 	case !s.node.Decides():
-		return nil, upgrade.Refuse(model.CodeNoMajority, "holdfast status", "%s has no quorum.", s.node.SelfName())
+		return nil, upgrade.Refuse(model.CodeNoQuorum, "holdfast status", "%s has no quorum.", s.node.SelfName())
 	case seen.State != running && seen.State != stopped:
 		return nil, upgrade.Refuse(model.CodeInvalid, "", "No update or reboot is under way.")
 	}

@@ -22,7 +22,7 @@ import (
 )
 
 // passing are the refusals of a backup that end by themselves.
-var passing = []string{codeName(model.CodeBusy), codeName(model.CodeNotHere), codeName(model.CodeNoMajority), codeName(model.CodeUnknownVM), refusal.OtherHost.Code}
+var passing = []string{codeName(model.CodeBusy), codeName(model.CodeNotHere), codeName(model.CodeNoQuorum), codeName(model.CodeUnknownVM), refusal.OtherHost.Code}
 
 // WriteBackup is backup.Config.Write.
 func (m *Manager) WriteBackup(ctx context.Context, vm string, to io.Writer, progress func(percent uint32)) (instant time.Time, err error) {

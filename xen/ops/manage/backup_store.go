@@ -35,7 +35,7 @@ func (m *backupCommands) planStoreBackup(vm, to string, report backup.Report) (*
 	case err != nil:
 		return nil, err
 	case !m.node.Decides():
-		return nil, m.explain(p, model.CodeNoMajority, "")
+		return nil, m.explain(p, model.CodeNoQuorum, "")
 	case m.cfg.Backups.Busy(to):
 		return nil, refuse(model.CodeBusy, fmt.Sprintf("%s is storing another backup in %s.", report.Host, to), "holdfast operations")
 	case report.Of(to).Error != "":

@@ -101,7 +101,7 @@ func (m *lastResortCommands) inspectUnclaim(ctx context.Context, r request) (pla
 		p.action = fmt.Sprintf("hand back the unused disks of %s on %s", vm, host)
 		p.result = fmt.Sprintf("%s has handed back its unused disks of %s. Nothing was deleted.", host, vm)
 		if !m.node.Decides() { // the VM may only be missing from this member's log
-			return nil, m.explain(p, model.CodeNoMajority, "")
+			return nil, m.explain(p, model.CodeNoQuorum, "")
 		}
 		// An operator who answers a to-do about old disks must not give up the present copy with it.
 		if m.planUnclaimUnused(p) {

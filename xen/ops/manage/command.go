@@ -248,7 +248,7 @@ func (m *runner) pending(r request) *v1.DoResponse {
 	c := n.Pool().VM(n.FindVM(r.GetStart().GetVm()))
 	answer := accepted(cmp.Or(m.cfg.Status.DescribeCheck(&c), "Accepted, and still in progress."))
 	if !n.Decides() {
-		answer.Code = codeName(model.CodeNoMajority)
+		answer.Code = codeName(model.CodeNoQuorum)
 		answer.Text = n.SelfName() + " has no quorum, so the operation is pending. It may still be carried out when quorum returns."
 	}
 	return answer

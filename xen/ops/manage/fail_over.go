@@ -71,10 +71,10 @@ func (m *recoveryCommands) failOverDoubts(c *pool.Config) string {
 func (m *recoveryCommands) explainFailOver(p *plan, c *pool.Config, code model.Code, point string) error {
 	n, primary := m.node, m.node.MemberName(c.Primary)
 	switch {
-	case code == model.CodeRunning || code == model.CodeNoMajority && m.heard().Has(c.Primary):
+	case code == model.CodeRunning || code == model.CodeNoQuorum && m.heard().Has(c.Primary):
 		return refuse(model.CodeRunning, fmt.Sprintf("%s, the host of %s, still responds. The recovery copy is for a lost site. "+
 			"To move %[2]s anyway, switch its hosts off first.", primary, p.vm), api.Command("status", p.vm))
-	case code == model.CodeNoMajority && m.heard().Has(c.Recovery):
+	case code == model.CodeNoQuorum && m.heard().Has(c.Recovery):
 		silent := events.List(n.MemberNames(n.Pool().Members().All() &^ m.heard()))
 		return refuse(code, fmt.Sprintf("The pool has no quorum without %s. %s\nMake sure that the lost hosts are off. Then, %s",
 			silent, point, m.cfg.Status.FailOverCommands(c)), api.Command("declare-dead", primary))

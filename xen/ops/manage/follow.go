@@ -190,7 +190,7 @@ func (f *follower) judge(status *v1.StatusResponse, e *effect) *v1.Operation {
 }
 
 func (f *follower) awaitingQuorum() *v1.Operation {
-	return &v1.Operation{State: v1.Operation_RUNNING, Code: codeName(model.CodeNoMajority), Text: f.node.SelfName() + " is waiting for quorum."}
+	return &v1.Operation{State: v1.Operation_RUNNING, Code: codeName(model.CodeNoQuorum), Text: f.node.SelfName() + " is waiting for quorum."}
 }
 
 // progressBeforeAnswer says how far an operation is whose plan has steps left.

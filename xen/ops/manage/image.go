@@ -49,7 +49,7 @@ func (m *backupCommands) checkImage(p *plan) error {
 		return refuse(model.CodeOtherHomeNotReady, fmt.Sprintf("%s runs from its copy on %s, because the one on %s is out of sync.",
 			p.vm, m.node.MemberName(c.InSync.First()), m.node.SelfName()), "holdfast status")
 	case c.Off && !m.node.Decides(): // it may have run elsewhere since
-		return m.explain(p, model.CodeNoMajority, "")
+		return m.explain(p, model.CodeNoQuorum, "")
 	case m.node.Engine().StaleWhileOff(c.VM):
 		return refuse(model.CodeInvalid, fmt.Sprintf("The copy of %s on %s may be out of date.", p.vm, m.node.SelfName()), "holdfast status")
 	case c.Off && !disks.Closed():
@@ -173,7 +173,7 @@ func (m *backupCommands) confirmPlan(ctx context.Context, p *plan, belief string
 		return ctx.Err()
 	}
 	if err != nil {
-		return refuse(model.CodeNoMajority, "The pool has not confirmed that "+p.vm+" "+belief+".", "holdfast status")
+		return refuse(model.CodeNoQuorum, "The pool has not confirmed that "+p.vm+" "+belief+".", "holdfast status")
 	}
 	if err := cmp.Or(inLoop(m.node, func() error { return m.checkImage(p) })); err != nil {
 		return err

@@ -56,7 +56,7 @@ func (m *moveCommands) inspectResume(ctx context.Context, r request) (planner, e
 	limited, cancel := context.WithTimeout(ctx, r.patience())
 	defer cancel()
 	if !r.DryRun && m.node.CatchUp(limited) != nil {
-		return failing(refuse(model.CodeNoMajority, "The pool has not confirmed which VMs have left the host.", "holdfast status")), nil
+		return failing(refuse(model.CodeNoQuorum, "The pool has not confirmed which VMs have left the host.", "holdfast status")), nil
 	}
 	m.cfg.Inventory.Refresh(ctx) // whether the host has room
 	m.cfg.Status.Gather(ctx, 0)  // how each guest would move
@@ -74,7 +74,7 @@ func (m *moveCommands) planMoveBack(r request) (*plan, error) {
 	case err != nil:
 		return nil, err
 	case !m.node.Decides():
-		return nil, m.explain(p, model.CodeNoMajority, "")
+		return nil, m.explain(p, model.CodeNoQuorum, "")
 	case m.node.Members().Leaving.Has(host):
 		return nil, refuse(model.CodeUnavailable, p.member+" is leaving the pool. Cancel that first.", p.command).permanent()
 	case !m.heard().Has(host):

@@ -129,7 +129,7 @@ func (m *settingCommands) needsAdmin(before, after *policyfile.Policies) bool {
 func (m *settingCommands) unchanged(r request, p *plan) error {
 	switch {
 	case !m.node.Decides():
-		return m.explain(p, model.CodeNoMajority, "")
+		return m.explain(p, model.CodeNoQuorum, "")
 	case r.DryRun:
 		answer := p.answer(v1.DoResponse_POSSIBLE, "Nothing to change.")
 		answer.Impact = noImpact

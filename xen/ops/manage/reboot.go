@@ -74,7 +74,7 @@ func (m *powerCommands) planReboot(name string, domain hypervisor.Domain, hard b
 	case c.Off && !cutsShutdownShort:
 		return nil, m.explain(p, model.CodeOff, "")
 	case !m.node.Decides(): // it could not be booted again
-		return nil, m.explain(p, model.CodeNoMajority, "")
+		return nil, m.explain(p, model.CodeNoQuorum, "")
 	case domain == nil || c.Primary != m.node.Self():
 		return nil, m.explain(p, model.CodeNotHere, "")
 	}

@@ -136,7 +136,7 @@ func (m *core) explain(p *plan, code model.Code, why string) error {
 			text = fmt.Sprintf("Without %s the pool would have only one host and could not protect any VM. Add another host first.", p.member)
 			next = "holdfast invite host NAME"
 		}
-	case model.CodeNoMajority:
+	case model.CodeNoQuorum:
 		text = n.SelfName() + " has no quorum, so nothing can be changed."
 	case model.CodeOutcomeUnknown:
 		return answerError{&v1.DoResponse{

@@ -184,7 +184,7 @@ func (m *backupCommands) checkReplacement(p *plan, with *replacement) error {
 	case with.mustBeOff && !c.Off:
 		return m.explain(p, model.CodeNotOff, "")
 	case !m.node.Decides():
-		return m.explain(p, model.CodeNoMajority, "")
+		return m.explain(p, model.CodeNoQuorum, "")
 	}
 	if err := m.checkCopyToReplace(p, with); err != nil || with.discardPresent {
 		return err

@@ -111,7 +111,7 @@ func (m *backupCommands) checkSnapshot(p *plan, spec snapshotSpec) error {
 	case strings.ContainsFunc(spec.note, unicode.IsControl):
 		return refuse(model.CodeInvalid, "The note must be one line of text.", "")
 	case !m.node.Decides():
-		return m.explain(p, model.CodeNoMajority, "")
+		return m.explain(p, model.CodeNoQuorum, "")
 	case c.Find(spec.name) != nil:
 		return refuse(model.CodeExists, fmt.Sprintf("%s already has a snapshot %s. Choose another name.", p.vm, spec.name), list)
 	case len(c.Snapshots) >= catalogue.MaxSnapshots && !spec.overLimit:

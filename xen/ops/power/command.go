@@ -73,11 +73,11 @@ func (c *Controller) plan(q Request, s *survey) (*Plan, error) {
 		p.chooseHosts(c, n.Members().Hosts&^q.Except&^before, s)
 		addsHosts := p.next.hosts(n.Members().Hosts) != before
 		if addsHosts && !n.Decides() {
-			return nil, upgrade.Refuse(model.CodeNoMajority, "holdfast status", "%s has no quorum, so no host can join the power-down.", n.SelfName())
+			return nil, upgrade.Refuse(model.CodeNoQuorum, "holdfast status", "%s has no quorum, so no host can join the power-down.", n.SelfName())
 		}
 		p.stored = !addsHosts && (p.next.Last == stored.Last || !n.Decides())
 	case !n.Decides():
-		return nil, upgrade.Refuse(model.CodeNoMajority, "holdfast status", "%s has no quorum, so the pool cannot record which VMs to start again.", n.SelfName())
+		return nil, upgrade.Refuse(model.CodeNoQuorum, "holdfast status", "%s has no quorum, so the pool cannot record which VMs to start again.", n.SelfName())
 	default:
 		p.replaces = stored.Time
 		p.chooseHosts(c, n.Members().Hosts&^q.Except, s)
@@ -187,7 +187,7 @@ func (c *Controller) PlanCancel() (Preview, error) {
 	case r.Phase == none:
 		return Preview{}, upgrade.Refuse(model.CodeInvalid, "holdfast status", "The pool is not being powered down.")
 	case !c.node.Decides():
-		return Preview{}, upgrade.Refuse(model.CodeNoMajority, "holdfast status", "%s has no quorum. Switch the hosts on.", c.node.SelfName())
+		return Preview{}, upgrade.Refuse(model.CodeNoQuorum, "holdfast status", "%s has no quorum. Switch the hosts on.", c.node.SelfName())
 	}
 	p := Preview{Text: "The power-down ends, and hosts that still run stay on.", Impact: "The VMs that it has shut down boot in their start order."}
 	if missing := c.missing(&r); !missing.Empty() {

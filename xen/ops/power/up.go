@@ -78,7 +78,7 @@ func (c *Controller) start(ctx context.Context, r *record, vm model.VMID) error 
 		return err
 	}
 	switch answer.Code {
-	case model.CodeNoMajority, model.CodeOutcomeUnknown, model.CodeChanged, model.CodeBusy:
+	case model.CodeNoQuorum, model.CodeOutcomeUnknown, model.CodeChanged, model.CodeBusy:
 		return errors.New(answer.Detail)
 	}
 	c.cfg.Events.Say(events.PowerUpFailed, name, "", answer.Detail)

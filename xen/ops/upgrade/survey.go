@@ -125,7 +125,7 @@ func (s *Survey) Member(id model.NodeID) Member {
 // Degraded returns a refusal unless every member answers, and sees a fully redundant pool.
 func (s *Survey) Degraded() *Refusal {
 	if !s.quorum {
-		return Refuse(model.CodeNoMajority, "holdfast status", "This member has no quorum.")
+		return Refuse(model.CodeNoQuorum, "holdfast status", "This member has no quorum.")
 	}
 	for _, m := range s.Members {
 		if m.Err != nil {
