@@ -57,8 +57,8 @@ func learn(t *testing.T, n *Node, before []byte, decided ...pool.Change) {
 	n.restore(state.Snapshot())
 }
 
-// goOn lets the log go on without a change to anything.
-func goOn(n *Node) {
+// proceed lets the log go on without a change to anything.
+func proceed(n *Node) {
 	for range 10 {
 		decide(n, pool.Change{Kind: pool.KindRenew, By: 1, Incarnation: 9})
 	}

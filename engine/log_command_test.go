@@ -68,7 +68,7 @@ func TestOrderInSnapshot(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			n := leading(t)
 			before := n.pool.Snapshot()
-			goOn(n)
+			proceed(n)
 			n.handleCommand(&model.Command{Kind: model.CommandMaintain, Node: 2, ID: 1})
 			learn(t, n, before, append([]pool.Change{n.logCommands[0].proposal}, c.since...)...)
 			require.Empty(t, n.logCommands)
@@ -148,7 +148,7 @@ func TestOrdersOfOneThatLeft(t *testing.T) {
 	for _, snapshot := range []bool{false, true} {
 		n := leading(t)
 		before := n.pool.Snapshot()
-		goOn(n)
+		proceed(n)
 		n.handleCommand(&model.Command{Kind: model.CommandLeave, Node: 1, ID: 1})
 		n.handleCommand(&model.Command{Kind: model.CommandMaintain, Node: 2, ID: 2})
 		n.handleCommand(&model.Command{Kind: model.CommandCreate, VM: 7, Node: 2, Level: model.LevelHA, Homes: model.Nodes(2, 3), ID: 3})
@@ -175,7 +175,7 @@ func TestFaultAfterSnapshot(t *testing.T) {
 	n := leading(t)
 	never(n, ownDisk)
 	before := n.pool.Snapshot()
-	goOn(n)
+	proceed(n)
 	n.fault(ownDisk)
 	learn(t, n, before, n.logCommands[0].proposal, pool.Change{Kind: pool.KindClear, By: 2})
 	n.fault(ownDisk)
@@ -247,7 +247,7 @@ func TestClearInSnapshot(t *testing.T) {
 		decide(n, fault)
 	}
 	before := n.pool.Snapshot()
-	goOn(n)
+	proceed(n)
 	learn(t, n, before, pool.Change{Kind: pool.KindClear, By: 2})
 	n.now++
 	decide(n, fault)

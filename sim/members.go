@@ -77,7 +77,7 @@ func MembersUnsettled(state *pool.State, voters model.NodeSet, setting int, name
 	due := members.Retained
 	for _, cfg := range state.VMs() {
 		due &^= cfg.Hosts()
-		if leaves := cfg.Homes & members.Leaving; !leaves.Empty() && couldGoOn(state, &cfg) {
+		if leaves := cfg.Homes & members.Leaving; !leaves.Empty() && couldContinue(state, &cfg) {
 			return fmt.Sprintf("%v should leave and is still a home of %s", leaves, name(cfg.VM))
 		}
 	}
@@ -87,8 +87,8 @@ func MembersUnsettled(state *pool.State, voters model.NodeSet, setting int, name
 	return ""
 }
 
-// couldGoOn reports whether a VM with a home that leaves could do without it.
-func couldGoOn(state *pool.State, cfg *pool.Config) bool {
+// couldContinue reports whether a VM with a home that leaves could do without it.
+func couldContinue(state *pool.State, cfg *pool.Config) bool {
 	members := state.Members()
 	second := cfg.Homes.Other(cfg.Primary)
 	if members.Leaving.Has(second) {

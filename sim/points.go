@@ -87,7 +87,7 @@ func (t *points) launched(w *World, p *place) {
 	n := change{at: w.now}
 	t.content(p)
 	if t.over != 0 {
-		t.goOn(w, p)
+		t.proceed(w, p)
 		return
 	}
 	for s := range t.got {
@@ -112,8 +112,8 @@ func (t *points) rewound(p *place) {
 	t.launched(p.w, p)
 }
 
-// goOn lets the VM's disk go on from its recovery copy, which must be the point that it was.
-func (t *points) goOn(w *World, p *place) {
+// proceed lets the VM's disk go on from its recovery copy, which must be the point that it was.
+func (t *points) proceed(w *World, p *place) {
 	t.over = 0
 	t.cuts[len(t.cuts)-1].At = w.now
 	if !slices.Equal(t.got, t.at) {

@@ -237,8 +237,8 @@ func (d *disk) request(io *model.IO) {
 	d.mirror.Request(d.now(), io, d.out())
 }
 
-// goOnAlone comes before the guest, or its clients, hear of writes that the other copy may lack.
-func (d *disk) goOnAlone() { d.record.goOnAlone(d.state == open) }
+// continueAlone comes before the guest, or its clients, hear of writes that the other copy may lack.
+func (d *disk) continueAlone() { d.record.continueAlone(d.state == open) }
 
 // done takes the outcome of an operation on the copy.
 func (d *disk) done(ev *model.Event) {

@@ -168,7 +168,7 @@ func (p *pairing) attaches() { p.attachedIn = p.cfg.Gen }
 
 // disconnect ends the session; another one is opened after a pause.
 func (p *pairing) disconnect() {
-	p.disk.goOnAlone()
+	p.disk.continueAlone()
 	p.disk.mirror.Disconnect(p.now(), p.out())
 	p.primary.Disconnect(p.out())
 	if p.disk.mirror.Local() == mirror.Absent && p.disk.state == open {

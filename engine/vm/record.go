@@ -130,15 +130,15 @@ func (v *VM) Rewound() (origin uint64, in model.Gen) {
 // guestWrites comes before a mirror here takes a write.
 func (r *record) guestWrites(m *mirror.Primary, isOpen bool) {
 	if r.wrote = true; r.own != nil && !r.own.Private && m.Remote() < mirror.Joined {
-		r.goOnAlone(isOpen)
+		r.continueAlone(isOpen)
 	}
 	if isOpen {
 		r.takesWrite()
 	}
 }
 
-// goOnAlone comes before writes are acknowledged, or output is released, that the other copy may lack.
-func (r *record) goOnAlone(isOpen bool) {
+// continueAlone comes before writes are acknowledged, or output is released, that the other copy may lack.
+func (r *record) continueAlone(isOpen bool) {
 	if r.own == nil || !r.wrote || !r.alone() || r.own.Private {
 		return
 	}

@@ -123,7 +123,7 @@ func (v *VM) takeOver() {
 	v.instance.own()
 	v.serve(max(v.pairing.secondary.Newest(), v.pairing.epoch))
 	v.disk.record.wrote = v.cfg.Level == model.LevelFT || v.move.graceful // writes may have been completed that no checkpoint has taken
-	v.disk.goOnAlone()
+	v.disk.continueAlone()
 	if v.cfg.Exposed() || planted.On(planted.RejoinUnchecked) {
 		v.sayExposed()
 		v.pairing.primary.Pass(v.out())

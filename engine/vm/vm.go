@@ -93,7 +93,7 @@ func (v *VM) Take(next *pool.Config) {
 	v.keptOld = v.keptOld && !next.Hosts().Has(v.Self)
 	v.kept = v.kept && !next.Hosts().Has(v.Self)                                       // the gate decides anew
 	if v.cfg = *next; next.Cause != pool.KindStart && next.Cause != pool.KindPromote { // the guest's writes go on counting
-		v.disk.goOnAlone()
+		v.disk.continueAlone()
 	}
 	if home := next.Partner(v.Self); home != v.partner.home {
 		v.secondHomeChanged(home)

@@ -45,7 +45,7 @@ func (d *domain) Run() error {
 		return err
 	}
 	if info.Shutdown && info.Reason == hypercall.Suspended {
-		if err := capture.GoOn(d.host.xen, d.host.store, d.number); err != nil {
+		if err := capture.Resume(d.host.xen, d.host.store, d.number); err != nil {
 			return err
 		}
 	}

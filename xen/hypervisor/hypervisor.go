@@ -240,7 +240,7 @@ type Source interface {
 	Read(frames []state.Frame, pages *state.Pages) error
 	// Stop makes the guest stand still; after an error it runs. GoOn lets it run where it was.
 	Stop(ctx context.Context) error
-	GoOn() error
+	Resume() error
 	// Take adds what changed to pages and returns the rest of the state, while the guest stands.
 	Take(pages *state.Pages) (state.Machine, error)
 	Close() error

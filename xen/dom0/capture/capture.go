@@ -32,8 +32,8 @@ type Halt interface {
 	Stop(ctx context.Context) error
 	// Devices returns the state of its device model, nil if it has none. The guest stands.
 	Devices() ([]byte, error)
-	// GoOn lets it run where it was.
-	GoOn() error
+	// Resume lets it run where it was.
+	Resume() error
 	// Close gives back what the way needed.
 	Close() error
 }
@@ -251,9 +251,9 @@ func (g *Guest) readContext() ([]byte, error) {
 	return g.context[:n:n], err
 }
 
-// GoOn lets the guest run again. Mappings are then evicted in the background, so that sending the checkpoint does not wait for it.
-func (g *Guest) GoOn() error {
-	err := g.goOn()
+// Resume lets the guest run again. Mappings are then evicted in the background, so that sending the checkpoint does not wait for it.
+func (g *Guest) Resume() error {
+	err := g.resume()
 	g.housekeeper.start(g.often)
 	return err
 }

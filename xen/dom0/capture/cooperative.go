@@ -67,7 +67,7 @@ func (c *cooperative) Devices() ([]byte, error) { return nil, nil }
 // cancelled is what the guest's hypercall returns where it goes on: its devices are as they were. In a copy it returns 0.
 const cancelled = 1
 
-func (c *cooperative) GoOn() error { return resume(c.xen, c.store, c.domain) }
+func (c *cooperative) Resume() error { return resume(c.xen, c.store, c.domain) }
 
 // resume lets the processors of a suspended guest go on where they were.
 func resume(x processors, store *xenstore.Store, d hypercall.Domain) error {

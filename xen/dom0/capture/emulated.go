@@ -25,7 +25,7 @@ type devices interface {
 	Alive() error
 	Stop() error
 	Save() ([]byte, error)
-	GoOn() error
+	Continue() error
 	PrepareNext()
 	Watch(pid int) error
 	Unchanged() []byte
@@ -58,7 +58,7 @@ func (e *emulated) Stop(ctx context.Context) error {
 		return err
 	}
 	if err := e.model.Stop(); err != nil {
-		return errors.Join(err, e.GoOn()) // they may only have taken too long, and stop then
+		return errors.Join(err, e.Resume()) // they may only have taken too long, and stop then
 	}
 	return nil
 }
@@ -77,25 +77,25 @@ func (e *emulated) suspend(ctx context.Context) error {
 
 func (e *emulated) Devices() ([]byte, error) { return e.model.Save() }
 
-func (e *emulated) GoOn() error {
-	if err := e.model.GoOn(); err != nil {
+func (e *emulated) Resume() error {
+	if err := e.model.Continue(); err != nil {
 		return err // a guest whose devices stand still must not run
 	}
 	if e.outside {
 		return release(e.xen, e.store, e.domain)
 	}
-	return e.cooperative.GoOn()
+	return e.cooperative.Resume()
 }
 
 func (e *emulated) Close() error {
 	return errors.Join(e.cooperative.Close(), e.model.End(), e.model.Close())
 }
 
-// GoOn lets a guest go on that stands still, where it was, whoever stopped it.
-func GoOn(x *hypercall.Xen, store *xenstore.Store, d hypercall.Domain) error {
+// Resume lets a guest go on that stands still, where it was, whoever stopped it.
+func Resume(x *hypercall.Xen, store *xenstore.Store, d hypercall.Domain) error {
 	info, err := x.Info(d)
 	if err == nil && info.Emulated {
-		err = devicemodel.GoOn(d)
+		err = devicemodel.Continue(d)
 	}
 	if err != nil {
 		return err

@@ -45,7 +45,7 @@ func (c *computer) Stop() error {
 	return errSlow
 }
 
-func (c *computer) GoOn() error {
+func (c *computer) Continue() error {
 	c.still, c.went = false, append(c.went, "devices")
 	return nil
 }
@@ -82,7 +82,7 @@ func TestGuestThatLoadsItsDriversDuringASuspendKeepsItsRegisters(t *testing.T) {
 	b := &booting{}
 	e := &emulated{cooperative: newCooperative(b, xenstore.Use(here), 7), model: b}
 	require.NoError(t, e.Stop(t.Context()))
-	require.NoError(t, e.GoOn())
+	require.NoError(t, e.Resume())
 	require.False(t, b.stands)
 	require.Zero(t, b.results, "RAX was overwritten outside a hypercall")
 	require.NoError(t, e.store.Close())

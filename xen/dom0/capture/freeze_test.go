@@ -111,18 +111,18 @@ func TestNextDaemonResumesAnyGuest(t *testing.T) {
 			s, cooperative := h.daemon(), 0
 			for i := range checkpoints {
 				itself, ends := history>>(2*i)&1 != 0, history>>(2*i)&2 != 0
-				goOn := s.thaw
+				resume := s.thaw
 				if itself {
 					require.NoError(t, s.handOver())
-					h.suspended, h.itself, cooperative, goOn = true, true, cooperative+1, newCooperative(h, h.store, 7).GoOn
+					h.suspended, h.itself, cooperative, resume = true, true, cooperative+1, newCooperative(h, h.store, 7).Resume
 				} else {
 					require.NoError(t, s.freeze(t.Context()))
 					require.True(t, h.suspended)
 				}
 				if ends {
-					s, goOn = h.daemon(), func() error { return resumeAny(h, h.store, 7) }
+					s, resume = h.daemon(), func() error { return resumeAny(h, h.store, 7) }
 				}
-				require.NoError(t, goOn())
+				require.NoError(t, resume())
 				require.False(t, h.suspended)
 				require.Equal(t, cooperative, h.results, "history %08b", history)
 			}

@@ -58,7 +58,7 @@ func (c *captured) checkpoint() (time.Duration, fakexen.Work) {
 	_, err := c.Take(&c.pages)
 	pause, work := time.Since(began), c.fake.Work()
 	require.NoError(c.t, err)
-	require.NoError(c.t, c.GoOn())
+	require.NoError(c.t, c.Resume())
 	return pause, work
 }
 

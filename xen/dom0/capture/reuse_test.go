@@ -130,7 +130,7 @@ func (m pcModel) Save() ([]byte, error) {
 	return m.pc.state(), nil
 }
 
-func (m pcModel) GoOn() error {
+func (m pcModel) Continue() error {
 	m.pc.commands++
 	m.pc.qemuStopped = false
 	m.pc.step()
@@ -164,7 +164,7 @@ func (p *pc) checkpointInto(twin map[state.Frame]uint64, earlier ...state.Frame)
 	if p.inFlight || string(machine.Devices) != string(p.state()) || !maps.Equal(twin, p.memory) {
 		err = fmt.Errorf("the twin has %s and %v, the guest %s and %v; I/O in flight: %t", machine.Devices, twin, p.state(), p.memory, p.inFlight)
 	}
-	require.NoError(p.t, p.Guest.GoOn())
+	require.NoError(p.t, p.Guest.Resume())
 	require.False(p.t, p.paused || p.suspended || p.qemuStopped)
 	return errors.Join(err, p.wrong)
 }

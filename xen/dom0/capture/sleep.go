@@ -39,7 +39,7 @@ func (g *Guest) stopAwake(ctx context.Context) error {
 	if g.model == nil {
 		return g.stop(ctx)
 	}
-	return newWaker(g.xen, g.domain).stopAwake(ctx, g.stop, g.goOn)
+	return newWaker(g.xen, g.domain).stopAwake(ctx, g.stop, g.resume)
 }
 
 // waker wakes one guest.
@@ -78,7 +78,7 @@ func (w waker) wake(ctx context.Context) error {
 }
 
 // stopAwake wakes the guest and stops it. It starts over if the guest has gone to sleep in between.
-func (w waker) stopAwake(ctx context.Context, stop func(context.Context) error, goOn func() error) error {
+func (w waker) stopAwake(ctx context.Context, stop func(context.Context) error, resume func() error) error {
 	for range stopAttempts {
 		if err := w.wake(ctx); err != nil {
 			return err
@@ -89,7 +89,7 @@ func (w waker) stopAwake(ctx context.Context, stop func(context.Context) error, 
 		if !w.asleep() {
 			return nil
 		}
-		if err := goOn(); err != nil {
+		if err := resume(); err != nil {
 			return err
 		}
 	}

@@ -126,7 +126,7 @@ func (u *unnoticed) snapshot() error {
 	}
 }
 
-func (u *unnoticed) goOn() error {
+func (u *unnoticed) resume() error {
 	u.stopped = nil
 	return u.thaw()
 }
@@ -188,7 +188,7 @@ func (g *Guest) stopDevices() (err error) {
 		err = g.markUnlogged()
 	}
 	if err != nil {
-		return errors.Join(err, g.goOn())
+		return errors.Join(err, g.resume())
 	}
 	return nil
 }
@@ -202,16 +202,16 @@ func (g *Guest) markUnlogged() (err error) {
 	return err
 }
 
-func (g *Guest) goOn() error {
+func (g *Guest) resume() error {
 	if g.unnoticed.stopped == nil {
-		return g.halt.GoOn()
+		return g.halt.Resume()
 	}
 	if g.model != nil && !g.modelRuns() {
-		if err := g.model.GoOn(); err != nil {
+		if err := g.model.Continue(); err != nil {
 			return err // a guest whose devices stand still must not run
 		}
 	}
-	return g.unnoticed.goOn()
+	return g.unnoticed.resume()
 }
 
 // patchPages replaces rings and event queues among the pages from first on, which are those of g.present.

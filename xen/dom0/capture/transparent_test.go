@@ -79,7 +79,7 @@ func (s *scriptedGuest) thaw() error {
 
 func (s *scriptedGuest) handOver() error            { return nil }
 func (s *scriptedGuest) Stop(context.Context) error { s.suspended = true; return nil }
-func (s *scriptedGuest) GoOn() error                { s.suspended = false; return nil }
+func (s *scriptedGuest) Resume() error              { s.suspended = false; return nil }
 
 func (s *scriptedGuest) guest() *Guest {
 	read := func() ([]byte, error) { return fmt.Append(nil, "context ", s.freezes.calls), s.contexts.next() }
@@ -103,7 +103,7 @@ func (s *scriptedGuest) checkpoint(t *testing.T, g *Guest, reason error) {
 		require.Zero(t, s.frozen)
 	}
 	require.Equal(t, reason != nil, s.suspended)
-	require.NoError(t, g.goOn())
+	require.NoError(t, g.resume())
 	require.False(t, s.frozen != 0 || s.suspended, "it does not run")
 }
 

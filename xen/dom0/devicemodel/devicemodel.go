@@ -197,8 +197,8 @@ func (m *Model) Save() ([]byte, error) {
 	return state, nil
 }
 
-// GoOn lets the devices go on.
-func (m *Model) GoOn() error {
+// Continue lets the devices go on.
+func (m *Model) Continue() error {
 	defer m.releaseInput()
 	if m.saving != nil {
 		m.saving.Forget() // nobody may have waited for it
@@ -240,14 +240,14 @@ func memory() (*os.File, error) {
 // longestReconnect is the longest time between two attempts of QEMU's NBD client to reconnect (nbd/client-connection.c).
 const longestReconnect = 16 * time.Second
 
-// GoOn lets the devices of a domain go on, whoever stopped them. If that was a daemon that has ended, QEMU may still be waiting for that
+// Continue lets the devices of a domain go on, whoever stopped them. If that was a daemon that has ended, QEMU may still be waiting for that
 // daemon's disks, and answers only when it has reconnected to them.
-func GoOn(d hypercall.Domain) error {
+func Continue(d hypercall.Domain) error {
 	m, err := openWithin(d, toolSocket, longestReconnect+commandTimeout())
 	if err != nil {
 		return err
 	}
-	return errors.Join(m.GoOn(), m.Close())
+	return errors.Join(m.Continue(), m.Close())
 }
 
 // Wake wakes a guest that has suspended to RAM. It fails for one that is awake.

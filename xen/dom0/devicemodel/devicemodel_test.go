@@ -158,7 +158,7 @@ func TestStateGoesFromOneToAnother(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, want, string(state), "nothing of an earlier one is left in it")
 		here.is(t, "paused", want)
-		require.NoError(t, m.GoOn())
+		require.NoError(t, m.Continue())
 		here.is(t, "running", want)
 	}
 	require.NoError(t, m.Alive())
@@ -183,7 +183,7 @@ func TestDeviceModelThatEnds(t *testing.T) {
 		if _, err := m.Save(); err != nil {
 			return err
 		}
-		return m.GoOn()
+		return m.Continue()
 	}
 	for command, do := range map[string]func(m *Model) error{
 		"stop": checkpoint, "xen-save-devices-state": checkpoint, "cont": checkpoint,

@@ -49,7 +49,7 @@ func takeState(t testing.TB, m *Model) []byte {
 	require.NoError(t, m.Stop())
 	state, err := m.Save()
 	require.NoError(t, err)
-	require.NoError(t, m.GoOn())
+	require.NoError(t, m.Continue())
 	m.PrepareNext()
 	return state
 }
@@ -76,7 +76,7 @@ func TestPreparedCommandsWait(t *testing.T) {
 		require.Equal(t, "running", status(t, m))
 		m.PrepareNext()
 		require.NoError(t, m.Stop())
-		require.NoError(t, m.GoOn(), "without waiting for the save")
+		require.NoError(t, m.Continue(), "without waiting for the save")
 		require.Equal(t, "running", status(t, m))
 		m.PrepareNext()
 		require.Len(t, takeState(t, m), len(want))
@@ -129,7 +129,7 @@ func stallDisk(t *testing.T, options ...string) {
 
 	m.timeout = 100 * time.Millisecond
 	require.ErrorIs(t, m.Stop(), context.DeadlineExceeded)
-	require.ErrorIs(t, m.GoOn(), context.DeadlineExceeded)
+	require.ErrorIs(t, m.Continue(), context.DeadlineExceeded)
 
 	time.AfterFunc(m.timeout, func() { write.Reply(nil) }) // during the next Stop
 	m.timeout = time.Minute

@@ -99,7 +99,7 @@ func TestNoKeyIsLostInACheckpoint(t *testing.T) {
 		}
 		_, err := s.model.Save()
 		require.NoError(t, err)
-		require.NoError(t, s.model.GoOn())
+		require.NoError(t, s.model.Continue())
 		require.NoError(t, <-typed)
 		s.awaitTraced("qcode x, down 0", i+1)
 	}

@@ -73,13 +73,13 @@ func TestStateIsUnchangedOnlyOnProof(t *testing.T) {
 	_, err = q.Save()
 	require.NoError(t, err)
 	q.requireChanged("it is stopped")
-	require.NoError(t, q.GoOn())
+	require.NoError(t, q.Continue())
 	q.calls += callsOfCont
 	q.requireChanged("it has made a hypercall while it was stopped")
 
 	q.checkpoint()
 	require.NoError(t, q.Stop())
-	require.NoError(t, q.GoOn())
+	require.NoError(t, q.Continue())
 	q.calls += callsOfCont
 	q.requireChanged("the state is from before the last Stop")
 

@@ -41,17 +41,17 @@ const interruptTime = 10 * time.Second
 
 // At has the command line of the host do it. That is not killed: its daemon may just have got there, and would stand for half a minute.
 func (*holdfast) At(ctx context.Context, p *Pool, machine string, stage script.Stage, nth int, there func()) error {
-	in, goOn := io.Pipe()
-	defer goOn.Close()
+	in, proceed := io.Pipe()
+	defer proceed.Close()
 	waiting, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()
 	defer context.AfterFunc(ctx, func() {
-		_ = goOn.Close()
+		_ = proceed.Close()
 		time.AfterFunc(interruptTime, end)
 	})()
 	said := &once{do: func() {
 		there()
-		_ = goOn.Close()
+		_ = proceed.Close()
 	}}
 	command := []string{"sh", "-c", standStill, "sh", p.Guest.Name, stage.String(), "--nth", fmt.Sprint(max(nth, 1))}
 	code, err := p.Lab.Host(waiting, machine).Exec(waiting, agent.Command{Args: command, Dir: "/root", In: in, Out: said, Err: io.Discard})

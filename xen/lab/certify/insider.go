@@ -81,8 +81,8 @@ var errOutside = errors.New("only Holdfast's own daemon tells that, or takes ord
 
 // arrival is a VM at the stage that an action waits for. Its daemon stands still until goOn is closed.
 type arrival struct {
-	index int // of the action
-	goOn  chan struct{}
+	index   int // of the action
+	proceed chan struct{}
 }
 
 // await waits for the stage of an action, on all hosts at a time: where a VM gets to it is the driver's affair. It ends with ctx.
@@ -104,7 +104,7 @@ func (r *run) awaitOn(ctx context.Context, found func(), index int, machine stri
 			a := arrival{index, make(chan struct{})}
 			select {
 			case r.arrivals <- a:
-				<-a.goOn
+				<-a.proceed
 				found()
 			case <-ctx.Done():
 			}
@@ -118,7 +118,7 @@ func (r *run) awaitOn(ctx context.Context, found func(), index int, machine stri
 
 // arrived does the action whose stage was reached, while the daemon stands still there, or after the delay that the script says.
 func (r *run) arrived(ctx context.Context, a arrival) {
-	defer close(a.goOn)
+	defer close(a.proceed)
 	action := &r.script.Actions[a.index]
 	if r.fired[a.index] {
 		return // on the other host, at the same moment

@@ -131,9 +131,9 @@ func (r *run) onHost(ctx context.Context, f faults.Fault, host string) (end func
 		}
 		return nil, r.powerOn(ctx, host)
 	case faults.Freeze:
-		return func(ctx context.Context) error { return r.goOn(ctx, host) }, r.freeze(ctx, host)
+		return func(ctx context.Context) error { return r.proceed(ctx, host) }, r.freeze(ctx, host)
 	case faults.Thaw:
-		return nil, r.goOn(ctx, host)
+		return nil, r.proceed(ctx, host)
 	}
 	if f.Kind.Class() == faults.ClassDisk {
 		return r.disk(ctx, f, host)
@@ -180,8 +180,8 @@ func (r *run) bootOf(name string) (int, phase) {
 	return r.hosts[name].boot, r.hosts[name].phase
 }
 
-// goOn has a host go on that stands still, and does what was to be done there meanwhile.
-func (r *run) goOn(ctx context.Context, name string) error {
+// proceed has a host go on that stands still, and does what was to be done there meanwhile.
+func (r *run) proceed(ctx context.Context, name string) error {
 	err := r.thaw(ctx, name)
 	if err != nil || !r.reachable(name) {
 		return err
@@ -304,7 +304,7 @@ func (r *run) finishDue(ctx context.Context) {
 func (r *run) healEverything(ctx context.Context) error {
 	_, err := r.pool.Lab.Fault(ctx, "heal-all")
 	for _, host := range r.pool.Machines() {
-		err = errors.Join(err, r.powerOn(ctx, host), r.goOn(ctx, host), r.makeRoom(ctx, host))
+		err = errors.Join(err, r.powerOn(ctx, host), r.proceed(ctx, host), r.makeRoom(ctx, host))
 		if !r.reachable(host) {
 			continue // it boots, and knows nothing of faults
 		}

@@ -136,7 +136,7 @@ func (c *check) checkpoint(compare bool) (err error) {
 	if err := c.guest.Stop(ctx); err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, c.guest.GoOn()) }()
+	defer func() { err = errors.Join(err, c.guest.Resume()) }()
 	var pages state.Pages
 	began := time.Now()
 	machine, err := c.guest.Take(&pages)

@@ -108,7 +108,7 @@ func (c *reuseCheck) epoch() error {
 	if err := c.guest.Stop(ctx); err != nil {
 		return err
 	}
-	if err := errors.Join(c.takeAndCompare(), c.guest.GoOn()); err != nil {
+	if err := errors.Join(c.takeAndCompare(), c.guest.Resume()); err != nil {
 		return err
 	}
 	c.blind.resumes++

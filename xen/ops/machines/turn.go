@@ -240,8 +240,8 @@ func (s *Service) waitForPool(status *v1.StatusResponse, why string) error {
 	return s.wait(healthLimit, why)
 }
 
-// goOn takes the rollout to another step of this member.
-func (s *Service) goOn(ctx context.Context, r *record, next step) error {
+// proceed takes the rollout to another step of this member.
+func (s *Service) proceed(ctx context.Context, r *record, next step) error {
 	return s.advance(ctx, r, func(r *record) {
 		if r.Step = next; next == rebooting {
 			r.Boot = s.boot(r)
@@ -293,7 +293,7 @@ func (s *Service) prepare(ctx context.Context, pool *node.Snapshot, r *record, s
 			return s.wait(healthLimit, answer.Text)
 		}
 	}
-	return s.goOn(ctx, r, evacuating)
+	return s.proceed(ctx, r, evacuating)
 }
 
 // checkGuests stops the rollout if a reboot would stop a guest. Without a list of the guests, the step is repeated.
@@ -387,9 +387,9 @@ func (s *Service) evacuate(ctx context.Context, pool *node.Snapshot, r *record, 
 	case pending != "":
 		return s.wait(evacuationLimit, pending)
 	case r.Work == update:
-		return s.goOn(ctx, r, installing)
+		return s.proceed(ctx, r, installing)
 	}
-	return s.goOn(ctx, r, rebooting)
+	return s.proceed(ctx, r, rebooting)
 }
 
 func (s *Service) install(ctx context.Context, r *record) error {
@@ -403,13 +403,13 @@ func (s *Service) install(ctx context.Context, r *record) error {
 	if s.requestReport(); err != nil {
 		return fail(err)
 	}
-	return s.goOn(ctx, r, rebooting)
+	return s.proceed(ctx, r, rebooting)
 }
 
 // goAway reboots the machine, or restarts its daemon. It checks the pool once more, because an installation takes a while.
 func (s *Service) goAway(ctx context.Context, pool *node.Snapshot, r *record, status *v1.StatusResponse) error {
 	if r.Boot != s.boot(r) {
-		return s.goOn(ctx, r, resyncing)
+		return s.proceed(ctx, r, resyncing)
 	}
 	if s.turn.done {
 		return s.wait(awayLimit, "It has not shut down.")

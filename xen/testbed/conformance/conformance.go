@@ -244,7 +244,7 @@ func suspended(h *host) {
 		machine, err := s.Take(&state.Pages{})
 		require.NoError(h, err)
 		require.NotEmpty(h, machine.Context)
-		require.NoError(h, s.GoOn())
+		require.NoError(h, s.Resume())
 		require.Equal(h, hypervisor.Alive, h.state(d))
 	})
 }
@@ -273,7 +273,7 @@ func markedDirty(h *host) {
 		changed, err := s.Changed()
 		require.NoError(h, err)
 		require.Contains(h, changed, frame)
-		require.NoError(h, s.GoOn())
+		require.NoError(h, s.Resume())
 	})
 }
 
@@ -288,7 +288,7 @@ func refused(h *host) {
 		_, err := s.Throttler.TakeWithin(&pages, func([]state.Frame) error { return tooLarge })
 		require.ErrorIs(h, err, tooLarge)
 		require.Zero(h, pages.Len())
-		require.NoError(h, s.GoOn())
+		require.NoError(h, s.Resume())
 		require.Equal(h, hypervisor.Alive, h.state(d))
 	})
 }

@@ -208,9 +208,9 @@ func (g *guest) Stop(context.Context) error {
 	return g.qemu.Stop()
 }
 
-func (g *guest) GoOn() error {
+func (g *guest) Resume() error {
 	if g.qemu != nil {
-		if err := g.qemu.GoOn(); err != nil {
+		if err := g.qemu.Continue(); err != nil {
 			return err
 		}
 		defer g.qemu.PrepareNext()

@@ -175,7 +175,7 @@ func TestGuestNoticesADiskOfAnotherInstant(t *testing.T) {
 			d, _ := r.boot(r.start(r.a, false))
 			restore := r.snapshot()
 			s, resume := r.checkpoint(d, false)
-			require.NoError(r, s.GoOn())
+			require.NoError(r, s.Resume())
 			time.Sleep(200 * time.Millisecond)
 			require.NoError(r, r.a.PowerOff(faults.UnsyncedLost))
 			if synctest.Wait(); behind {

@@ -191,8 +191,8 @@ func (s source) Stop(ctx context.Context) error {
 	return err
 }
 
-// GoOn returns after the guest has begun to run, so its next disk requests may overtake the daemon's news of the checkpoint.
-func (s source) GoOn() error {
+// Resume returns after the guest has begun to run, so its next disk requests may overtake the daemon's news of the checkpoint.
+func (s source) Resume() error {
 	defer s.p.sleep(resumeTime)
 	return s.set(func() {
 		s.d.suspended = false

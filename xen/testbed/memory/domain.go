@@ -191,7 +191,7 @@ func (d *Domain) Remember(m hypervisor.Memory) error {
 
 // Run lets it run.
 func (d *Domain) Run() error {
-	err := d.goOn()
+	err := d.unpause()
 	if err == nil && d.host.fail(Living) != nil {
 		d.end()
 		d.host.tell()
@@ -199,7 +199,7 @@ func (d *Domain) Run() error {
 	return err
 }
 
-func (d *Domain) goOn() error {
+func (d *Domain) unpause() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.gone {
@@ -368,7 +368,7 @@ func (d *Domain) stand() error {
 	return nil
 }
 
-func (s source) GoOn() error {
+func (s source) Resume() error {
 	s.d.mu.Lock()
 	defer s.d.mu.Unlock()
 	s.d.stands = false

@@ -65,7 +65,7 @@ func (c *copier) capture(epoch model.Epoch, flags model.Flags, unpaired uint64) 
 	if err != nil || !final {
 		c.guest.BeginEpoch()
 		c.meter.setPaused(!quick)
-		if err = errors.Join(err, c.memory.GoOn()); !quick {
+		if err = errors.Join(err, c.memory.Resume()); !quick {
 			c.meter.setPaused(false)
 		}
 		c.Env.At(api.StageEpochStarted)

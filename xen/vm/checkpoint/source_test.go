@@ -65,7 +65,7 @@ func (g *recordedGuest) Stop(ctx context.Context) error {
 	}
 }
 
-func (g *recordedGuest) GoOn() error {
+func (g *recordedGuest) Resume() error {
 	if g.ended {
 		return hypervisor.ErrGone
 	}
