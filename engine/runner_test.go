@@ -81,7 +81,7 @@ type testMember struct {
 	wakeAt      model.Time
 	records     []model.Record
 	instances   map[model.VMID]model.Gen
-	marks       map[model.VMID]model.Bitmap
+	intent      map[model.VMID]model.Bitmap
 	made        map[model.VMID]model.Gen // the generation for which its copy was made
 	broken      map[model.VMID]bool      // its disk fails
 	lost        map[model.VMID]bool      // its disk lost what it had called durable
@@ -95,7 +95,7 @@ type testMember struct {
 
 func newTestMember() *testMember {
 	return &testMember{
-		wakeAt: model.Never, instances: map[model.VMID]model.Gen{}, marks: map[model.VMID]model.Bitmap{}, broken: map[model.VMID]bool{},
+		wakeAt: model.Never, instances: map[model.VMID]model.Gen{}, intent: map[model.VMID]model.Bitmap{}, broken: map[model.VMID]bool{},
 		made: map[model.VMID]model.Gen{}, lost: map[model.VMID]bool{},
 	}
 }
@@ -240,15 +240,15 @@ func (r *runner) next() (at model.Time, who model.NodeID) {
 	return at, who
 }
 
-func (r *runner) marks(id model.NodeID, vm model.VMID) model.Bitmap {
+func (r *runner) intent(id model.NodeID, vm model.VMID) model.Bitmap {
 	m := r.members[id]
-	if m.marks[vm] == nil {
-		m.marks[vm] = model.NewBitmap(testExtents)
+	if m.intent[vm] == nil {
+		m.intent[vm] = model.NewBitmap(testExtents)
 		for x := range uint32(testExtents) {
-			m.marks[vm].Set(x)
+			m.intent[vm].Set(x)
 		}
 	}
-	return m.marks[vm]
+	return m.intent[vm]
 }
 
 func (r *runner) perform(id model.NodeID, m *testMember, e *model.Effect) {
@@ -319,21 +319,21 @@ func (r *runner) perform(id model.NodeID, m *testMember, e *model.Effect) {
 }
 
 func (r *runner) disk(id model.NodeID, m *testMember, e *model.Effect, answer model.Event) {
-	marks := r.marks(id, e.VM)
+	intent := r.intent(id, e.VM)
 	change, _ := model.ParseBitmap(e.Data, mostExtents)
 	switch e.Kind {
 	case model.EffectOpen:
 		if m.made[e.VM] < e.Gen {
-			m.made[e.VM], m.marks[e.VM] = e.Gen, nil
-			marks = r.marks(id, e.VM)
+			m.made[e.VM], m.intent[e.VM] = e.Gen, nil
+			intent = r.intent(id, e.VM)
 		}
 		if m.lost[e.VM] {
 			for x := range uint32(testExtents) {
-				marks.Set(x)
+				intent.Set(x)
 			}
 			answer.Flags |= model.FlagLost
 		}
-		answer.Kind, answer.Data, answer.Count = model.EventOpened, marks.Bytes(), testExtents
+		answer.Kind, answer.Data, answer.Count = model.EventOpened, intent.Bytes(), testExtents
 	case model.EffectTrust:
 		m.lost[e.VM] = false
 		return
@@ -343,16 +343,16 @@ func (r *runner) disk(id model.NodeID, m *testMember, e *model.Effect, answer mo
 			answer.Flags |= model.FlagError
 			break
 		}
-		change, _ = e.Marks(mostExtents)
-		marks.Union(change)
+		change, _ = e.Intent(mostExtents)
+		intent.Union(change)
 	case model.EffectErase:
 		if m.made[e.VM] < e.Gen {
-			m.made[e.VM], m.marks[e.VM] = e.Gen, nil
+			m.made[e.VM], m.intent[e.VM] = e.Gen, nil
 		}
 		return
 	case model.EffectForget:
 		for i := range change {
-			marks[i] &^= change[i]
+			intent[i] &^= change[i]
 		}
 		return
 	case model.EffectDisk, model.EffectDiskCopy, model.EffectDiskRead, model.EffectExtentRead, model.EffectExtentWrite:

@@ -53,7 +53,7 @@ func (p *place) performDisk(e *model.Effect) {
 		p.opening.id = e.ID
 		p.submit(opOpen, openTime, e, nil)
 	case model.EffectIntent:
-		marks, _ := e.Marks(diskExtents)
+		marks, _ := e.Intent(diskExtents)
 		att := p.asSectors(p.w.grab(), marks)
 		p.records = append(p.records, att)
 		p.submit(opIntent, flushTime, e, att)

@@ -47,7 +47,7 @@ func (s *stage) perform(command string, args golden.Args) {
 	switch command {
 	case "mark": // extents that the next source must take for lacking
 		for _, x := range strings.Split(args[0], ",") {
-			w.marks.Set(uint32(s.number(x)))
+			w.intent.Set(uint32(s.number(x)))
 		}
 		w.run()
 	case "ft":
@@ -118,7 +118,7 @@ func (s *stage) perform(command string, args golden.Args) {
 		history, point := w.tgt.Point()
 		w.trace = append(w.trace, fmt.Sprintf("source: %v, %d extents lack, %d entries wait, age %v; copy: history %d, point %d; change record %s, intent %s",
 			w.src.State(), w.src.Lacking(), w.src.Waiting(), w.src.Age(w.now), history, point,
-			golden.Extents(w.changed.Bytes()), golden.Extents(w.marks.Bytes())))
+			golden.Extents(w.changed.Bytes()), golden.Extents(w.intent.Bytes())))
 	default:
 		s.t.Fatalf("unknown command %q", command)
 	}

@@ -73,7 +73,7 @@ func (w *world) override(to int) {
 	w.disk = w.states[to]
 	w.states = append(w.states, w.disk)
 	w.writes, w.captured, w.exposed = nil, nil, true
-	w.marks, w.changed = model.NewBitmap(extents), model.NewBitmap(extents)
+	w.intent, w.changed = model.NewBitmap(extents), model.NewBitmap(extents)
 	w.gen = w.gen.In(w.gen.Era() + 1)
 	w.run()
 	w.check()

@@ -71,9 +71,9 @@ type world struct {
 	safe     int       // ft: the newest state that the secondary has
 	exposed  bool
 
-	marks, changed model.Bitmap // durable beside each home's copy
-	src            *Source
-	kept           map[uint64][]value
+	intent, changed model.Bitmap // durable beside each home's copy
+	src             *Source
+	kept            map[uint64][]value
 
 	tgt     *Target
 	copyOf  content
@@ -99,14 +99,14 @@ type capture struct {
 }
 
 func newWorld(t require.TestingT) *world {
-	w := &world{t: t, gen: 5, states: make([]content, 1), marks: model.NewBitmap(extents), changed: model.NewBitmap(extents),
+	w := &world{t: t, gen: 5, states: make([]content, 1), intent: model.NewBitmap(extents), changed: model.NewBitmap(extents),
 		kept: map[uint64][]value{}, arrived: map[model.Seq]packet{}, at: -1, exposed: true}
 	return w
 }
 
 // run begins a source at the home that runs the VM. What the guest asked for before counts as under way.
 func (w *world) run() {
-	lacking := w.marks.Clone()
+	lacking := w.intent.Clone()
 	lacking.Union(w.changed)
 	w.tokens++
 	w.src = NewSource(w.now, vmID, testConfig, 3, w.gen, 2, lacking, w.tokens<<40)
@@ -247,7 +247,7 @@ func (w *world) request(sector, count int) bool {
 	}
 	first, last := wr.io.Extents(testConfig.ExtentSectors)
 	for x := first; x <= last; x++ {
-		w.marks.Set(x)
+		w.intent.Set(x)
 	}
 	w.writes = append(w.writes, wr)
 	if w.noMemory {
@@ -282,7 +282,7 @@ func (w *world) complete(i int, failed bool) {
 
 // forget lets the mirror move the marks of extents without writes under way into the change record.
 func (w *world) forget() {
-	gone := w.marks.Clone()
+	gone := w.intent.Clone()
 	for _, wr := range w.writes {
 		first, last := wr.io.Extents(testConfig.ExtentSectors)
 		for x := first; x <= last; x++ {
@@ -290,7 +290,7 @@ func (w *world) forget() {
 		}
 	}
 	for i := range gone {
-		w.marks[i] &^= gone[i]
+		w.intent[i] &^= gone[i]
 	}
 	w.changed.Union(gone)
 	w.src.Recorded(gone)

@@ -29,7 +29,7 @@ type testDisk struct {
 	writes           int
 	damaged          [sectors]bool // reads find out; writes repair
 	blind            bool          // it does not know what was written there
-	marks            model.Bitmap
+	intent           model.Bitmap
 	ops              []diskOp // under way: each one takes effect when it completes
 }
 
@@ -46,7 +46,7 @@ type diskOp struct {
 	upto   int // a flush covers the writes that were complete when it began
 }
 
-func newTestDisk() *testDisk { return &testDisk{marks: model.NewBitmap(extents)} }
+func newTestDisk() *testDisk { return &testDisk{intent: model.NewBitmap(extents)} }
 
 func (d *testDisk) write(sector uint64, data []value, durable bool) {
 	for i, v := range data {
@@ -164,8 +164,8 @@ func (d *testDisk) do(op *diskOp) []value {
 	e := &op.effect
 	switch e.Kind {
 	case model.EffectIntent:
-		marks, _ := e.Marks(extents)
-		d.marks.Union(marks)
+		intent, _ := e.Intent(extents)
+		d.intent.Union(intent)
 	case model.EffectExtentWrite:
 		if e.Flags.Has(model.FlagUnsure) && !d.blind {
 			break

@@ -31,7 +31,7 @@ func (w *world) reconcile(happened func() bool) {
 		w.perform(w.at)
 	case p.Local() == Absent && p.Connected():
 		w.end(w.at, happened)
-		p.LocalOpened(w.now, w.disks[w.at].marks.Clone(), &w.out)
+		p.LocalOpened(w.now, w.disks[w.at].intent.Clone(), &w.out)
 		w.perform(w.at)
 	}
 	_, opening := p.Opening(w.now)

@@ -121,11 +121,11 @@ func Outdated(own, other *model.CopyRecord, otherHost model.NodeID) bool {
 	return !other.Partial && slices.Contains(other.History, own.Newest()) && !supersedes(own, other, otherHost) && !off()
 }
 
-// MarksSuffice reports whether the write intent of two copies covers all that differs between them in a generation. It need not if the
+// IntentSuffices reports whether the write intent of two copies covers all that differs between them in a generation. It need not if the
 // source went on alone under a log that was overridden since: that log may have given it another partner, and it forgot what that one got.
 // A record that is nil or does not reach back to the target's newest branch cannot rule that out. Nor do the marks suffice for a target
 // from an image, which lacks some progress that it has had in common with the source.
-func MarksSuffice(source, target *model.CopyRecord, gen model.Gen) bool {
+func IntentSuffices(source, target *model.CopyRecord, gen model.Gen) bool {
 	if source == nil || target == nil {
 		return gen.Era() == 0
 	}

@@ -111,25 +111,25 @@ func TestGateKeepsWritesThatTheSourceMissed(t *testing.T) {
 }
 
 func TestMarksDoNotSufficeForATargetFromAnImage(t *testing.T) {
-	assert.True(t, MarksSuffice(counted(8, 7, 1).Branched(branch(3)), counted(7, 7, 1), 4), "a power cut during a count")
-	assert.True(t, MarksSuffice(counted(8, 8, 1).Branched(branch(3)), history(1), 4), "the target ran an earlier release")
-	assert.False(t, MarksSuffice(counted(8, 8, 1).Branched(branch(3)), counted(7, 7, 1), 4), "it is from the same branch")
-	assert.False(t, MarksSuffice(counted(2, 2, 2, 1).Branched(branch(3)), counted(7, 7, 1), 4), "it is from an earlier branch")
+	assert.True(t, IntentSuffices(counted(8, 7, 1).Branched(branch(3)), counted(7, 7, 1), 4), "a power cut during a count")
+	assert.True(t, IntentSuffices(counted(8, 8, 1).Branched(branch(3)), history(1), 4), "the target ran an earlier release")
+	assert.False(t, IntentSuffices(counted(8, 8, 1).Branched(branch(3)), counted(7, 7, 1), 4), "it is from the same branch")
+	assert.False(t, IntentSuffices(counted(2, 2, 2, 1).Branched(branch(3)), counted(7, 7, 1), 4), "it is from an earlier branch")
 }
 
 func TestMarksSuffice(t *testing.T) {
 	overridden := model.Gen(4).In(1)
-	assert.True(t, MarksSuffice(history(3, 1), history(1), 4), "there was no override")
-	assert.True(t, MarksSuffice(history(overridden, 1), history(1), overridden), "the source went on alone after it")
-	assert.True(t, MarksSuffice(history(3, 1), history(3, 1), overridden), "the copies were resynced before it")
-	assert.False(t, MarksSuffice(history(3, 1), history(1), overridden), "the source went on alone before it")
-	assert.False(t, MarksSuffice(history(overridden, 3, 1), history(1), overridden), "and after it")
+	assert.True(t, IntentSuffices(history(3, 1), history(1), 4), "there was no override")
+	assert.True(t, IntentSuffices(history(overridden, 1), history(1), overridden), "the source went on alone after it")
+	assert.True(t, IntentSuffices(history(3, 1), history(3, 1), overridden), "the copies were resynced before it")
+	assert.False(t, IntentSuffices(history(3, 1), history(1), overridden), "the source went on alone before it")
+	assert.False(t, IntentSuffices(history(overridden, 3, 1), history(1), overridden), "and after it")
 
-	assert.True(t, MarksSuffice(nil, history(1), 4), "an earlier release, and no override")
-	assert.True(t, MarksSuffice(history(3), history(), 4), "both were upgraded, and no override")
-	assert.False(t, MarksSuffice(nil, history(1), overridden), "the source keeps no record")
-	assert.False(t, MarksSuffice(history(overridden, 1), nil, overridden), "the target keeps none")
-	assert.False(t, MarksSuffice(history(overridden), history(), overridden), "both were upgraded after it")
+	assert.True(t, IntentSuffices(nil, history(1), 4), "an earlier release, and no override")
+	assert.True(t, IntentSuffices(history(3), history(), 4), "both were upgraded, and no override")
+	assert.False(t, IntentSuffices(nil, history(1), overridden), "the source keeps no record")
+	assert.False(t, IntentSuffices(history(overridden, 1), nil, overridden), "the target keeps none")
+	assert.False(t, IntentSuffices(history(overridden), history(), overridden), "both were upgraded after it")
 }
 
 // The branches that a history forgets must not hide that the source went on alone before an override.
@@ -146,7 +146,7 @@ func TestMarksDoNotSufficeAcrossForgottenBranches(t *testing.T) {
 	before := slices.DeleteFunc(slices.Clone(source.History), func(b model.Branch) bool { return b.Gen.Era() != 0 })
 	require.Equal(t, model.Gen(1+2*model.MaxHistory), before[0].Gen, "the last branch before the override is kept")
 	for _, branch := range before[1:] {
-		assert.False(t, MarksSuffice(source, history(branch.Gen), gen))
+		assert.False(t, IntentSuffices(source, history(branch.Gen), gen))
 	}
 }
 

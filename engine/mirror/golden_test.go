@@ -50,7 +50,7 @@ func (s *stage) nodes(text string) (set model.NodeSet) {
 // mark marks extents on the disk of a member: mark 2 0,3.
 func (s *stage) mark(args golden.Args) {
 	for _, x := range strings.Split(args[1], ",") {
-		s.w.disks[s.number(args[0])].marks.Set(uint32(s.number(x)))
+		s.w.disks[s.number(args[0])].intent.Set(uint32(s.number(x)))
 	}
 }
 
@@ -110,7 +110,7 @@ func (s *stage) perform(command string, args golden.Args) {
 		w.perform(w.at)
 	case "reopen-local":
 		w.end(w.at, yes)
-		w.p.LocalOpened(w.now, w.disks[w.at].marks.Clone(), &w.out)
+		w.p.LocalOpened(w.now, w.disks[w.at].intent.Clone(), &w.out)
 		w.perform(w.at)
 	case "log":
 		w.proposal.inSync = s.nodes(args.Value("in-sync"))
@@ -179,6 +179,6 @@ func (s *stage) state() {
 	if total, left := w.p.Progress(); total > 0 {
 		text += ", " + strconv.Itoa(left) + " of " + strconv.Itoa(total) + " extents to copy"
 	}
-	text += "; marks: 1 " + golden.Extents(w.disks[1].marks.Bytes()) + ", 2 " + golden.Extents(w.disks[2].marks.Bytes())
+	text += "; marks: 1 " + golden.Extents(w.disks[1].intent.Bytes()) + ", 2 " + golden.Extents(w.disks[2].intent.Bytes())
 	w.trace = append(w.trace, text)
 }

@@ -24,7 +24,7 @@ func (w *world) check() {
 			same = same && v == values[0]
 		}
 		x := uint32(s / extentSectors)
-		if !same && !w.damaged && !a.marks.Has(x) && !b.marks.Has(x) {
+		if !same && !w.damaged && !a.intent.Has(x) && !b.intent.Has(x) {
 			require.Fail(w.t, "R7", "sector %d can differ (%v, %v) and is marked on neither copy", s, a.possible(s), b.possible(s))
 		}
 	}
@@ -145,7 +145,7 @@ func TestMachine(t *testing.T) {
 				w.guest.twoDisks = rapid.Bool().Draw(t, "two disks")
 				w.inSync, w.savesProgress = model.Nodes(1), rapid.Bool().Draw(t, "saves progress")
 				if rapid.Bool().Draw(t, "first copy") {
-					w.disks[2].marks.Fill(extents)
+					w.disks[2].intent.Fill(extents)
 				}
 				w.run(1)
 				if part.settled || rapid.Bool().Draw(t, "settled") {

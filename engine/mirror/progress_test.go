@@ -12,7 +12,7 @@ import (
 func halfCopied(t *testing.T, allowed, flushFails bool) *world {
 	w := newWorld(t)
 	w.inSync, w.savesProgress = model.Nodes(1), allowed
-	w.disks[2].marks.Fill(extents)
+	w.disks[2].intent.Fill(extents)
 	w.run(1)
 	w.reconcile(yes)
 	for range 100 {
@@ -33,9 +33,9 @@ func halfCopied(t *testing.T, allowed, flushFails bool) *world {
 	return w
 }
 
-func (w *world) marks() int {
-	both := w.disks[1].marks.Clone()
-	both.Union(w.disks[2].marks)
+func (w *world) intent() int {
+	both := w.disks[1].intent.Clone()
+	both.Union(w.disks[2].intent)
 	return both.Len()
 }
 
@@ -49,7 +49,7 @@ func TestInterruptedResyncContinues(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w := halfCopied(t, true, false)
 			interrupt(w)
-			require.Equal(t, extents-2, w.marks())
+			require.Equal(t, extents-2, w.intent())
 			w.p.Request(w.now, w.guest.request(model.OpWrite, 0, 1, false), &w.out)
 			w.perform(1)
 			w.heal()
@@ -59,8 +59,8 @@ func TestInterruptedResyncContinues(t *testing.T) {
 }
 
 func TestProgressNeedsPermissionAndAFlush(t *testing.T) {
-	require.Equal(t, extents, halfCopied(t, false, false).marks())
+	require.Equal(t, extents, halfCopied(t, false, false).intent())
 	w := halfCopied(t, true, true)
-	require.Equal(t, extents, w.marks())
+	require.Equal(t, extents, w.intent())
 	require.Zero(t, w.said[model.NoticeDiskFault], "the guest got no error")
 }

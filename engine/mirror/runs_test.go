@@ -36,7 +36,7 @@ func newWorldWithUsedTarget(t require.TestingT) *world {
 	w.inSync, w.cfg.Compare = model.Nodes(1), compareTime
 	w.runs = func(most uint32) uint32 { return most }
 	w.disks[2].write(0, slices.Repeat([]value{1 << 30}, sectors), true)
-	w.disks[2].marks.Fill(extents)
+	w.disks[2].intent.Fill(extents)
 	return w
 }
 

@@ -105,15 +105,15 @@ func (w *world) token(node model.NodeID) uint64 {
 func (w *world) run(node model.NodeID) {
 	w.at = node
 	w.end(node, func() bool { return false })
-	marks := w.disks[node].marks.Clone()
-	w.p = NewPrimary(vmID, w.cfg, node, w.peer(), w.gen, w.inSync, marks, w.token(node))
+	intent := w.disks[node].intent.Clone()
+	w.p = NewPrimary(vmID, w.cfg, node, w.peer(), w.gen, w.inSync, intent, w.token(node))
 	w.p.SaveProgress(w.savesProgress)
 }
 
 // openReplica makes a replica of the other copy.
 func (w *world) openReplica(happens func() bool) {
 	w.end(w.peer(), happens)
-	w.r = NewReplica(vmID, w.cfg, w.disks[w.peer()].marks.Clone(), w.token(w.peer()))
+	w.r = NewReplica(vmID, w.cfg, w.disks[w.peer()].intent.Clone(), w.token(w.peer()))
 	w.held, w.attached = nil, 0
 }
 
@@ -153,15 +153,15 @@ func (w *world) perform(node model.NodeID) {
 }
 
 func (w *world) forget(node model.NodeID, data []byte) {
-	marks, ok := model.ParseBitmap(data, extents)
+	intent, ok := model.ParseBitmap(data, extents)
 	require.True(w.t, ok)
-	for i := range marks {
-		w.disks[node].marks[i] &^= marks[i]
+	for i := range intent {
+		w.disks[node].intent[i] &^= intent[i]
 	}
 	for i := range w.disks[node].ops { // what is being recorded was asked for before
 		if e := &w.disks[node].ops[i].effect; e.Kind == model.EffectIntent {
-			record, _ := e.Marks(extents)
-			record.Subtract(marks)
+			record, _ := e.Intent(extents)
+			record.Subtract(intent)
 			e.Data = record.Bytes()
 		}
 	}

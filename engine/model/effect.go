@@ -357,20 +357,20 @@ type Effect struct {
 	Run uint32
 }
 
-// Marks returns the extents that an EffectIntent is about, of a disk with n of them. ok is false if it is not about
+// Intent returns the extents that an EffectIntent is about, of a disk with n of them. ok is false if it is not about
 // such a disk.
-func (e *Effect) Marks(n int) (marks Bitmap, ok bool) {
+func (e *Effect) Intent(n int) (intent Bitmap, ok bool) {
 	if e.Data != nil {
 		return ParseBitmap(e.Data, n)
 	}
 	if e.First > e.Last || int(e.Last) >= n {
 		return nil, false
 	}
-	marks = NewBitmap(n)
+	intent = NewBitmap(n)
 	for x := e.First; x <= e.Last; x++ {
-		marks.Set(x)
+		intent.Set(x)
 	}
-	return marks, true
+	return intent, true
 }
 
 // Effects collects effects in the order in which they must be performed. It is

@@ -15,7 +15,7 @@ type disk struct {
 	*common
 
 	state     copyState
-	marks     model.Bitmap // recorded intent, while the copy is open and no mirror owns it
+	intent    model.Bitmap // recorded intent, while the copy is open and no mirror owns it
 	changed   model.Bitmap // the change record, which shipping keeps up to date; nil: not read yet
 	openedFor model.Gen    // the generation for which it was opened last
 	openedAs  model.Space  // the size in which it was
@@ -99,12 +99,12 @@ func (d *disk) opened(ev *model.Event) bool {
 	d.record.read(ev)
 	d.lacks = ev.Flags.Has(model.FlagLost) && !planted.On(planted.StartLost)
 	d.sayLacks(ev.Flags.Has(model.FlagError))
-	marks, ok := model.ParseBitmap(ev.Data, d.space().Extents)
+	intent, ok := model.ParseBitmap(ev.Data, d.space().Extents)
 	if ev.Flags.Has(model.FlagError) || !ok {
 		d.fail()
 		return false
 	}
-	d.state, d.marks, d.broken = open, marks, false
+	d.state, d.intent, d.broken = open, intent, false
 	if d.standing.Trust == Unrelated && d.cfg.InSync == model.Nodes(d.Self) {
 		d.trust() // it was chosen, and the other copy gets all of it
 	}
@@ -159,7 +159,7 @@ func (d *disk) trust() {
 // fail takes the copy out of service; it is opened again a little later.
 func (d *disk) fail() {
 	d.sayBroken()
-	d.state, d.marks, d.replica = failed, nil, nil
+	d.state, d.intent, d.replica = failed, nil, nil
 	d.retryAt = d.now().Add(d.Timing.RepairEvery)
 }
 
@@ -191,13 +191,13 @@ func (d *disk) unfit(before bool) bool {
 }
 
 // close forgets the copy. Opening it again ends the operations that are under way.
-func (d *disk) close() { d.state, d.marks, d.replica = closed, nil, nil }
+func (d *disk) close() { d.state, d.intent, d.replica = closed, nil, nil }
 
 // readChanges takes the change record that an opening has found.
 func (d *disk) readChanges(changed model.Bitmap) { d.changed = changed }
 
 // end closes the copy with the instance that used it.
-func (d *disk) end() { d.state, d.marks, d.mirror = closed, nil, nil }
+func (d *disk) end() { d.state, d.intent, d.mirror = closed, nil, nil }
 
 // outdated reports whether the copy is not the one that next wants here. Then this host was dropped and became a home
 // again, perhaps within one step. The new copy begins with nothing.
@@ -211,21 +211,21 @@ func (d *disk) resized(next *pool.Config) bool {
 }
 
 // serve makes the mirror of an instance on this host, and returns the intent that was recorded on the copy.
-func (d *disk) serve(partner model.NodeID, gen model.Gen) (marks model.Bitmap) {
-	marks = d.marks
+func (d *disk) serve(partner model.NodeID, gen model.Gen) (intent model.Bitmap) {
+	intent = d.intent
 	if d.replica != nil {
-		marks = d.replica.Marked()
+		intent = d.replica.Marked()
 	}
-	d.replica, d.marks, d.record.wrote = nil, nil, false
-	d.mirror = mirror.NewPrimary(d.id, d.space(), d.Self, partner, gen, d.cfg.InSync, marks, d.node.Token())
-	return marks
+	d.replica, d.intent, d.record.wrote = nil, nil, false
+	d.mirror = mirror.NewPrimary(d.id, d.space(), d.Self, partner, gen, d.cfg.InSync, intent, d.node.Token())
+	return intent
 }
 
 // keep has the copy served by a replica.
 func (d *disk) keep() {
 	if d.replica == nil {
-		d.replica = mirror.NewReplica(d.id, d.space(), d.marks, d.node.Token())
-		d.marks = nil
+		d.replica = mirror.NewReplica(d.id, d.space(), d.intent, d.node.Token())
+		d.intent = nil
 	}
 }
 

@@ -86,7 +86,7 @@ func TestCannotRun(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			v := homes(2, 1)
-			v.disk.marks = model.NewBitmap(settings.Mirror.Extents)
+			v.disk.intent = model.NewBitmap(settings.Mirror.Extents)
 			c.change(v)
 			v.keepCopy()
 			require.Equal(t, c.want, v.partner.unable)

@@ -61,7 +61,7 @@ func (v *VM) admitsResync(m *model.Message) bool {
 	}
 	source := model.ParseCopyRecord(m.Data)
 	if v.cfg.InSync.Has(v.Self) { // the primary's copy is the target, and without a record it does not ask this itself
-		if source == nil && !mirror.MarksSuffice(r.own, nil, v.cfg.Gen) {
+		if source == nil && !mirror.IntentSuffices(r.own, nil, v.cfg.Gen) {
 			d.replica.ResyncAll()
 		}
 		return true
@@ -69,7 +69,7 @@ func (v *VM) admitsResync(m *model.Message) bool {
 	if !v.admits(source, m.Gen) {
 		return false
 	}
-	if !mirror.MarksSuffice(source, r.own, v.cfg.Gen) {
+	if !mirror.IntentSuffices(source, r.own, v.cfg.Gen) {
 		d.replica.ResyncAll()
 	}
 	if source == nil && (len(r.own.History) > 0 || r.own.Since == 0) { // from now on the history is not known
@@ -121,15 +121,15 @@ func (v *VM) resyncLocal() {
 		if !known || !v.admits(source, v.cfg.Gen+1) {
 			return
 		}
-		if !mirror.MarksSuffice(source, d.record.own, v.cfg.Gen) {
+		if !mirror.IntentSuffices(source, d.record.own, v.cfg.Gen) {
 			d.mirror.ResyncAll()
 		}
 		d.record.joined = 0
 		d.record.beginWriting()
 	}
-	v.disk.mirror.LocalOpened(v.now(), v.disk.marks, v.out())
+	v.disk.mirror.LocalOpened(v.now(), v.disk.intent, v.out())
 	if v.disk.mirror.Local() != mirror.Absent {
-		v.disk.marks.Reset() // the mirror has them now, and may forget some before it needs another session
+		v.disk.intent.Reset() // the mirror has them now, and may forget some before it needs another session
 	}
 }
 

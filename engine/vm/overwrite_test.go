@@ -14,7 +14,7 @@ func TestResyncWithoutARecordIsFullAfterAnOverride(t *testing.T) {
 		for _, source := range []model.NodeID{1, 2} {
 			v := homes(2, 1)
 			v.cfg.Gen, v.cfg.InSync = gen, model.Nodes(source)
-			v.disk.marks, v.disk.record.own = model.NewBitmap(settings.Mirror.Extents), &model.CopyRecord{Since: 1}
+			v.disk.intent, v.disk.record.own = model.NewBitmap(settings.Mirror.Extents), &model.CopyRecord{Since: 1}
 			v.disk.keep()
 			assert.True(t, v.admitsResync(&model.Message{Kind: model.MsgResync, From: 1, Gen: gen, Session: 1}))
 			var out model.Effects

@@ -137,7 +137,7 @@ func (v *VM) checkLocal() bool {
 	switch {
 	case m.Local() == mirror.Absent:
 		v.ensureDisk()
-		if v.disk.marks != nil && m.Connected() {
+		if v.disk.intent != nil && m.Connected() {
 			v.resyncLocal()
 		}
 	case !m.LocalFailed():

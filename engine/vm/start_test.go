@@ -143,7 +143,7 @@ func TestBootsAnew(t *testing.T) {
 	v := n.vm()
 	v.Take(&pool.Config{VM: 7, Gen: 5, Level: model.LevelHA, Homes: model.Nodes(1, 2), Primary: 1, InSync: model.Nodes(1), Cause: pool.KindStart, By: 1})
 	v.instance.state, v.instance.gen, v.instance.right = running, 5, right{}
-	v.disk.marks = model.NewBitmap(8)
+	v.disk.intent = model.NewBitmap(8)
 	v.serve(0)
 	v.proposal.make(pool.Change{Kind: pool.KindStart, Node: 1})
 	booted, err := pool.Check(v.cfg, v.proposal.change)
@@ -287,7 +287,7 @@ func TestOverruled(t *testing.T) {
 			v := n.vm()
 			v.cfg = pool.Config{VM: 7, Gen: 5, Level: model.LevelHA, Homes: model.Nodes(1, 2), Primary: 1, Secondary: 2, InSync: c.inSync}
 			v.instance.state, v.instance.gen, v.disk.state = running, 5, open
-			v.disk.marks = model.NewBitmap(8)
+			v.disk.intent = model.NewBitmap(8)
 			v.serve(40)
 			n.out.Reset()
 
@@ -311,7 +311,7 @@ func TestAskedTwice(t *testing.T) {
 	v := n.vm()
 	v.cfg = pool.Config{VM: 7, Gen: 5, Level: model.LevelHA, Homes: model.Nodes(1, 2), Primary: 1, InSync: model.Nodes(1)}
 	v.instance.state, v.instance.gen, v.disk.state = running, 5, open
-	v.disk.marks = model.NewBitmap(8)
+	v.disk.intent = model.NewBitmap(8)
 	v.serve(0)
 	ask := func(id uint64) {
 		v.Event(&model.Event{Kind: model.EventRequest, VM: 7, IO: model.IO{ID: id, Op: model.OpWrite, Sector: 3, Count: 1}})
@@ -329,7 +329,7 @@ func TestTakenOverPlug(t *testing.T) {
 		n := testNode(1)
 		v := n.vm()
 		v.cfg = pool.Config{VM: 7, Gen: 5, Level: model.LevelHA, Homes: model.Nodes(1, 2), Primary: 1, Secondary: secondary, InSync: model.Nodes(1).With(max(secondary, 1))}
-		v.instance.state, v.disk.state, v.disk.marks = foreign, open, model.NewBitmap(8)
+		v.instance.state, v.disk.state, v.disk.intent = foreign, open, model.NewBitmap(8)
 		n.out.Reset()
 		v.takeOver()
 		var plug []model.EffectKind

@@ -10,8 +10,8 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/disk/claim"
 	"holdfast/xen/disk/device"
+	"holdfast/xen/disk/intentlog"
 	"holdfast/xen/disk/layout"
-	"holdfast/xen/disk/marks"
 	"holdfast/xen/disk/sums"
 )
 
@@ -41,7 +41,7 @@ func (p Place) oldest(n int) Place {
 }
 
 // sizedAs returns the place of a copy that may have missed a growth, or the addition of a disk.
-func (p Place) sizedAs(head *marks.Head) Place {
+func (p Place) sizedAs(head *intentlog.Head) Place {
 	sizes := head.Sizes()
 	p = p.oldest(len(sizes))
 	parts := p.Parts
@@ -56,7 +56,7 @@ func (p Place) sizedAs(head *marks.Head) Place {
 
 // addDisks creates the files of the disks that a copy does not have yet, so that lack of space leaves the copy as it was. It returns
 // the extents of those that come on a device with data, which the other copy needs.
-func (p Place) addDisks(found, want *marks.Head) (brought model.Bitmap, err error) {
+func (p Place) addDisks(found, want *intentlog.Head) (brought model.Bitmap, err error) {
 	brought = model.NewBitmap(int(want.Extents))
 	had, extent := len(found.Sizes()), int64(want.ExtentSectors)*Sector
 	if had == len(want.Sizes()) {

@@ -8,22 +8,22 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"holdfast/xen/disk/intentlog"
 	"holdfast/xen/disk/layout"
-	"holdfast/xen/disk/marks"
 	"holdfast/xen/disk/sums"
 )
 
 const smallExtent = 64 << 10
 
 // shaped returns the place and the head of a copy whose disks were added in the given order.
-func shaped(t *testing.T, folder string, disks ...Disk) (Place, marks.Head) {
+func shaped(t *testing.T, folder string, disks ...Disk) (Place, intentlog.Head) {
 	l := layout.Layout{Extent: smallExtent}
 	for _, d := range disks {
 		l.Sizes = append(l.Sizes, d.Size)
 	}
 	parts, err := l.Parts()
 	require.NoError(t, err)
-	head := marks.Head{Pool: "plant", Name: "db", VM: 1, Size: layout.Size(parts), ExtentSectors: smallExtent / Sector, Disks: l.Sizes}
+	head := intentlog.Head{Pool: "plant", Name: "db", VM: 1, Size: layout.Size(parts), ExtentSectors: smallExtent / Sector, Disks: l.Sizes}
 	head.Extents = uint32((head.Size + smallExtent - 1) / smallExtent)
 	return Place{Folder: filepath.Join(folder, "db"), Promises: filepath.Join(folder, "promises"), Disks: disks, Parts: parts}, head
 }
@@ -39,7 +39,7 @@ func TestDisksAreAddedAndRemoved(t *testing.T) {
 	require.NoError(t, c.Write(0, block("A"), true))
 	require.NoError(t, c.Write(second, block("B"), true))
 	require.NoError(t, c.holes.set(map[int64]hole{smallExtent/sums.Block + 1: {Sum: untold}}))
-	c.Forget(c.Marks().State().Marked)
+	c.Forget(c.IntentLog().State().Marked)
 	require.NoError(t, c.Close())
 	promised := readPromises(place.Promises)
 	promised.Samples = []sample{{Sector: second, Former: sums.Of(make([]byte, Sector))}}
@@ -60,7 +60,7 @@ func TestDisksAreAddedAndRemoved(t *testing.T) {
 		require.NoError(t, place.SetAsideRemoved())
 		require.False(t, c.Lost())
 		require.Empty(t, c.holes.of)
-		marked := c.Marks().State().Marked
+		marked := c.IntentLog().State().Marked
 		require.True(t, marked.Has(3) && marked.Len() == 1, "only the disk with data needs a resync: %v", marked)
 		for i, want := range []string{"A", "\x00", "\x00", "D"} {
 			got := make([]byte, sums.Block)

@@ -14,7 +14,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/base/iolock"
 	"holdfast/xen/disk/claim"
-	"holdfast/xen/disk/marks"
+	"holdfast/xen/disk/intentlog"
 )
 
 // ErrObsolete is returned for a baseline whose copy has been opened since, or is gone. It says nothing about the disks.
@@ -47,13 +47,13 @@ type Baseline struct {
 	checked atomic.Int64          // see Progress
 	failure atomic.Pointer[error] // see Failure
 
-	mu      iolock.Mutex // held during a check
-	stored  storedBaseline
-	saved   [2]bool // whether path, and the duplicate, have stored
-	current bool    // a check in this process has found it to be that of the present copy, and has compared what it had to
-	marks   stamp   // of the copy's log at that check
-	reading *Place  // where the copy is open, or nil; see BeginReading
-	visited *Copy   // of the last visit, whose progress the next one continues; may be nil
+	mu        iolock.Mutex // held during a check
+	stored    storedBaseline
+	saved     [2]bool // whether path, and the duplicate, have stored
+	current   bool    // a check in this process has found it to be that of the present copy, and has compared what it had to
+	intentLog stamp   // of the copy's log at that check
+	reading   *Place  // where the copy is open, or nil; see BeginReading
+	visited   *Copy   // of the last visit, whose progress the next one continues; may be nil
 }
 
 // storedBaseline is the file of a baseline, in JSON. See xen/FORMATS.md.
@@ -82,14 +82,14 @@ func newBaseline(path string, s storedBaseline) *Baseline {
 
 // TakeBaseline records the state of a closed copy of want's VM in the file path. watched says that the copy was in use until now; otherwise the first
 // check compares all checksums. If only the file cannot be written, the baseline is returned with the error.
-func TakeBaseline(p Place, want marks.Head, path string, gen model.Gen, watched bool) (*Baseline, error) {
+func TakeBaseline(p Place, want intentlog.Head, path string, gen model.Gen, watched bool) (*Baseline, error) {
 	done, err := p.stay()
 	if err != nil {
 		return nil, err
 	}
 	defer done()
 	p.ReplayChecksums()
-	head, state, err := p.ReadMarks()
+	head, state, err := p.ReadIntentLog()
 	if err != nil {
 		return nil, err
 	}
@@ -105,7 +105,7 @@ func TakeBaseline(p Place, want marks.Head, path string, gen model.Gen, watched 
 // describe takes the stamps and the samples.
 func (s *storedBaseline) describe(p Place) {
 	p.syncDisks()
-	s.Stamps, s.Log = p.stamps(), p.marksStamp().Inode
+	s.Stamps, s.Log = p.stamps(), p.intentLogStamp().Inode
 	if disks, err := p.openDisks(); err == nil { // else the stamps and checksums have to do
 		for _, d := range disks {
 			s.Samples = append(s.Samples, takeSamples(d, d.Size()))
@@ -143,7 +143,7 @@ func ChangedWhileClosed(ctx context.Context, p Place) (bool, error) {
 	if b == nil {
 		return false, err
 	}
-	if now := p.marksStamp().Inode; now != b.stored.Log && now != 0 { // the folder was copied, so only the content can tell
+	if now := p.intentLogStamp().Inode; now != b.stored.Log && now != 0 { // the folder was copied, so only the content can tell
 		clear(b.stored.Stamps)
 	}
 	wasOpen := b.stored.Read && !b.Changed() // then it misses later openings, and takes a guest's writes for a change
@@ -186,7 +186,7 @@ func (b *Baseline) Poll(ctx context.Context, p Place) (err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	defer func() { b.failure.Store(new(err)) }()
-	if b.current && (b.stored.Changed || slices.Equal(b.covered(p).stamps(), b.stored.Stamps) && p.marksStamp() == b.marks) {
+	if b.current && (b.stored.Changed || slices.Equal(b.covered(p).stamps(), b.stored.Stamps) && p.intentLogStamp() == b.intentLog) {
 		b.store(p, b.stored.Stamps, b.stored.Changed)
 		return nil
 	}
@@ -210,10 +210,10 @@ func (b *Baseline) check(ctx context.Context, p Place) error {
 	}
 	defer done()
 	p.ReplayChecksums()
-	log := p.marksStamp()
-	head, state, err := p.ReadMarks()
+	log := p.intentLogStamp()
+	head, state, err := p.ReadIntentLog()
 	switch {
-	case errors.Is(err, fs.ErrNotExist) || errors.Is(err, marks.ErrNone) || errors.Is(err, marks.ErrDamaged):
+	case errors.Is(err, fs.ErrNotExist) || errors.Is(err, intentlog.ErrNone) || errors.Is(err, intentlog.ErrDamaged):
 		return ErrObsolete // Open finds out what was lost
 	case err != nil:
 		return err
@@ -234,7 +234,7 @@ func (b *Baseline) check(ctx context.Context, p Place) error {
 		}
 		changed = changed || weigh(p.stamps(), now) == written
 	}
-	b.current, b.marks, b.stored.Records, b.stored.Log = true, log, state.Promises, log.Inode
+	b.current, b.intentLog, b.stored.Records, b.stored.Log = true, log, state.Promises, log.Inode
 	b.store(p, now, changed)
 	return nil
 }
@@ -321,20 +321,20 @@ func DropJournal(p Place) error {
 	return p.devices().SyncFolder(p.Folder)
 }
 
-func (p Place) marksStamp() stamp { return stampOf(filepath.Join(p.Folder, marksFile)) }
+func (p Place) intentLogStamp() stamp { return stampOf(filepath.Join(p.Folder, intentLogFile)) }
 
-// ReadMarks returns the header and the state of the write-intent log of a closed copy. It writes nothing.
-func (p Place) ReadMarks() (marks.Head, marks.State, error) {
+// ReadIntentLog returns the header and the state of the write-intent log of a closed copy. It writes nothing.
+func (p Place) ReadIntentLog() (intentlog.Head, intentlog.State, error) {
 	if err := p.mounted(); err != nil {
-		return marks.Head{}, marks.State{}, err
+		return intentlog.Head{}, intentlog.State{}, err
 	}
-	d, err := p.devices().Open(filepath.Join(p.Folder, marksFile), 0)
+	d, err := p.devices().Open(filepath.Join(p.Folder, intentLogFile), 0)
 	if err != nil {
-		return marks.Head{}, marks.State{}, err
+		return intentlog.Head{}, intentlog.State{}, err
 	}
-	m, err := marks.Open(d)
+	m, err := intentlog.Open(d)
 	if err != nil {
-		return marks.Head{}, marks.State{}, errors.Join(err, d.Close())
+		return intentlog.Head{}, intentlog.State{}, errors.Join(err, d.Close())
 	}
 	return m.Head(), m.State(), m.Close()
 }

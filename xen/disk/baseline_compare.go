@@ -9,8 +9,8 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/disk/device"
+	"holdfast/xen/disk/intentlog"
 	"holdfast/xen/disk/layout"
-	"holdfast/xen/disk/marks"
 	"holdfast/xen/disk/sums"
 )
 
@@ -70,7 +70,7 @@ func readMedium(d device.Device, b []byte, at int64) error {
 }
 
 // compare reports whether the disks' content has changed, judged by the samples and, if all is set, by every known checksum.
-func (b *Baseline) compare(ctx context.Context, p Place, head *marks.Head, state *marks.State, all bool) (changed bool, err error) {
+func (b *Baseline) compare(ctx context.Context, p Place, head *intentlog.Head, state *intentlog.State, all bool) (changed bool, err error) {
 	disks, err := p.openDisks()
 	if errors.Is(err, errDeleted) {
 		return true, nil
@@ -105,7 +105,7 @@ func (b *Baseline) compare(ctx context.Context, p Place, head *marks.Head, state
 }
 
 // checksumsCover reports whether a range of the disk with an index has a block that is listed as bad, or valid checksums for all but zeros.
-func (p Place) checksumsCover(d device.Device, index int, r byteRange, head *marks.Head, state *marks.State, damaged *holes) (bool, error) {
+func (p Place) checksumsCover(d device.Device, index int, r byteRange, head *intentlog.Head, state *intentlog.State, damaged *holes) (bool, error) {
 	table, err := p.openSums(head, state)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
@@ -140,7 +140,7 @@ func (p Place) checksumsCover(d device.Device, index int, r byteRange, head *mar
 }
 
 // compareSums reports whether a block differs from its checksum. It skips blocks without one, and those known to be damaged.
-func (b *Baseline) compareSums(ctx context.Context, p Place, data device.Device, head *marks.Head, state *marks.State, damaged *holes) (changed bool, err error) {
+func (b *Baseline) compareSums(ctx context.Context, p Place, data device.Device, head *intentlog.Head, state *intentlog.State, damaged *holes) (changed bool, err error) {
 	file, err := p.devices().Open(filepath.Join(p.Folder, sumsFile), sums.Bytes(head.Size))
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
@@ -191,7 +191,7 @@ func (b *Baseline) compareSums(ctx context.Context, p Place, data device.Device,
 }
 
 // unreliableExtents returns the extents of a closed copy whose checksums may be out of date.
-func unreliableExtents(state *marks.State) model.Bitmap {
+func unreliableExtents(state *intentlog.State) model.Bitmap {
 	unreliable := state.Marked.Clone()
 	if state.Clean {
 		secured := state.Marked.Clone()

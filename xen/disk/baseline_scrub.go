@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"holdfast/xen/disk/device"
-	"holdfast/xen/disk/marks"
+	"holdfast/xen/disk/intentlog"
 )
 
 // A closed copy is scrubbed and repaired in short visits, during which its baseline stays valid. A visit has a Copy without a log, so
@@ -72,11 +72,11 @@ func (b *Baseline) SaveScrub(p Place) error {
 		if err := b.save(p); err != nil {
 			return err
 		}
-		file, err := p.devices().Open(filepath.Join(p.Folder, marksFile), 0)
+		file, err := p.devices().Open(filepath.Join(p.Folder, intentLogFile), 0)
 		if err != nil {
 			return err
 		}
-		log, err := marks.Open(file)
+		log, err := intentlog.Open(file)
 		if err != nil {
 			return errors.Join(err, file.Close())
 		}
@@ -92,7 +92,7 @@ func (b *Baseline) untouched(p Place) bool {
 }
 
 func (b *Baseline) visit(p Place, openDisk func(string) (device.Device, error), use func(*Copy) error) (err error) {
-	unchanged := b.current && !b.stored.Changed && b.untouched(p) && p.marksStamp() == b.marks
+	unchanged := b.current && !b.stored.Changed && b.untouched(p) && p.intentLogStamp() == b.intentLog
 	if !unchanged || b.reading != nil || Restoring(p) {
 		return errNotAtRest
 	}
@@ -101,7 +101,7 @@ func (b *Baseline) visit(p Place, openDisk func(string) (device.Device, error), 
 		return err
 	}
 	defer done()
-	head, state, err := p.ReadMarks()
+	head, state, err := p.ReadIntentLog()
 	if err != nil {
 		return err
 	}

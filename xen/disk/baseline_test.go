@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"holdfast/xen/disk/device"
-	"holdfast/xen/disk/marks"
+	"holdfast/xen/disk/intentlog"
 	"holdfast/xen/disk/sums"
 )
 
@@ -21,7 +21,7 @@ import (
 type closedCopy struct {
 	t     *testing.T
 	place Place
-	head  marks.Head
+	head  intentlog.Head
 	image string
 	path  string // of the baseline
 }
@@ -37,7 +37,7 @@ func newClosedCopy(t *testing.T) *closedCopy {
 	folder := t.TempDir()
 	c := &closedCopy{
 		t: t, image: filepath.Join(folder, "db.img"), path: filepath.Join(folder, "baseline"),
-		head: marks.Head{Pool: "plant", Name: "db", VM: 1, Size: size, Extents: 64, ExtentSectors: 2048},
+		head: intentlog.Head{Pool: "plant", Name: "db", VM: 1, Size: size, Extents: 64, ExtentSectors: 2048},
 	}
 	c.place = Place{Folder: filepath.Join(folder, "db"), Disks: []Disk{{Path: c.image, Size: size}}}
 	require.NoError(t, os.WriteFile(c.image, nil, 0o600))
@@ -51,7 +51,7 @@ func (c *closedCopy) use() {
 	open, err := Open(c.place, c.head)
 	require.NoError(c.t, err)
 	require.NoError(c.t, open.Write(summedBlock/Sector, bytes.Repeat([]byte("B"), sums.Block), true))
-	open.Forget(open.Marks().State().Marked)
+	open.Forget(open.IntentLog().State().Marked)
 	require.NoError(c.t, open.Close())
 	require.NoError(c.t, os.Chtimes(c.image, time.Time{}, time.Unix(1e9, 0))) // the next write has another mtime, however coarse the clock is
 }

@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 
 	"holdfast/xen/disk/device"
-	"holdfast/xen/disk/marks"
+	"holdfast/xen/disk/intentlog"
 	"holdfast/xen/disk/sums"
 )
 
@@ -38,7 +38,7 @@ func (p Place) openBlankMap(open func(path string, size int64) (device.Device, e
 
 // takeBlankMap returns the map for a copy that is being opened, and replaces one that cannot be used. It returns nil if there is no room
 // for one, or no use. The new opening voids whatever is left then, and the table stores each checksum.
-func (p Place) takeBlankMap(table device.Device, head *marks.Head, lastOpening uint64) *sums.BlankMap {
+func (p Place) takeBlankMap(table device.Device, head *intentlog.Head, lastOpening uint64) *sums.BlankMap {
 	smallExtents := int64(head.ExtentSectors)*Sector%sums.GroupBytes != 0
 	if smallExtents || !sums.HasHoles(table) {
 		return nil
@@ -91,7 +91,7 @@ func (c *Copy) compactSums(x uint32) error {
 }
 
 // openSums opens the checksums of a closed copy for a caller who only reads them.
-func (p Place) openSums(head *marks.Head, state *marks.State) (*sums.Sums, error) {
+func (p Place) openSums(head *intentlog.Head, state *intentlog.State) (*sums.Sums, error) {
 	file, err := p.devices().OpenReadOnly(filepath.Join(p.Folder, sumsFile), sums.Bytes(head.Size))
 	if err != nil {
 		return nil, err

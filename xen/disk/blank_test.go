@@ -13,8 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"holdfast/xen/disk/device"
+	"holdfast/xen/disk/intentlog"
 	"holdfast/xen/disk/layout"
-	"holdfast/xen/disk/marks"
 	"holdfast/xen/disk/sums"
 )
 
@@ -74,7 +74,7 @@ func (f countedFile) Evict(at, size int64) {
 
 func (c *thinCopy) Open(path string, size int64) (device.Device, error) {
 	d, err := c.Opener.Open(path, size)
-	if err != nil || filepath.Base(path) == marksFile {
+	if err != nil || filepath.Base(path) == intentLogFile {
 		return d, err
 	}
 	return countedFile{d, &c.bytes, &c.calls}, nil
@@ -82,14 +82,14 @@ func (c *thinCopy) Open(path string, size int64) (device.Device, error) {
 
 func (c *thinCopy) Create(path string, size int64) (device.Device, error) {
 	d, err := c.Opener.Create(path, size)
-	if err != nil || filepath.Base(path) == marksFile {
+	if err != nil || filepath.Base(path) == intentLogFile {
 		return d, err
 	}
 	return countedFile{d, &c.bytes, &c.calls}, nil
 }
 
-func thinHead() marks.Head {
-	return marks.Head{Name: "db", VM: 1, Size: thinSize, Extents: thinExtents, ExtentSectors: thinExtent / Sector}
+func thinHead() intentlog.Head {
+	return intentlog.Head{Name: "db", VM: 1, Size: thinSize, Extents: thinExtents, ExtentSectors: thinExtent / Sector}
 }
 
 func newThinCopy(t *testing.T) *thinCopy {
@@ -106,7 +106,7 @@ func newThinCopy(t *testing.T) *thinCopy {
 		require.NoError(t, c.ZeroExtent(x, false))
 	}
 	c.Forget(c.Marked())
-	c.marks.Settle()
+	c.intentLog.Settle()
 	return c
 }
 
@@ -129,9 +129,9 @@ func (c *thinCopy) readExtent(x uint64) error {
 }
 
 func (c *thinCopy) writeBlock(x uint32) {
-	c.marks.Intend(x, x, nil)
+	c.intentLog.Intend(x, x, nil)
 	require.NoError(c.t, c.Write(uint64(x)*thinExtent/Sector, bytes.Repeat([]byte{7}, sums.Block), true))
-	c.marks.Settle()
+	c.intentLog.Settle()
 }
 
 func TestHolesAreCopiedAndScrubbedWithoutIO(t *testing.T) {
@@ -148,7 +148,7 @@ func TestHolesAreCopiedAndScrubbedWithoutIO(t *testing.T) {
 	}
 	require.False(t, c.Verified().IsZero())
 	require.NoError(t, c.ZeroExtent(5, false))
-	c.marks.Settle()
+	c.intentLog.Settle()
 	require.True(t, c.Marked().Has(5), "a recovery copy may need it")
 	require.EqualValues(t, thinSize, c.SparseBytes(0, thinSize))
 	require.NoError(t, c.Close())
@@ -227,9 +227,9 @@ func TestDataThatBecomesAHoleIsNoticed(t *testing.T) {
 func TestMapIsVoidAfterAnEarlierRelease(t *testing.T) {
 	c := newThinCopy(t)
 	require.NoError(t, c.Close())
-	file, err := device.System.Open(filepath.Join(c.place.Folder, marksFile), 0)
+	file, err := device.System.Open(filepath.Join(c.place.Folder, intentLogFile), 0)
 	require.NoError(t, err)
-	log, err := marks.Open(file)
+	log, err := intentlog.Open(file)
 	require.NoError(t, err)
 	log.NewOpening()
 	require.NoError(t, errors.Join(log.Rest(log.State().Marked), log.Close()))
@@ -248,7 +248,7 @@ func TestChangeFromDom0VoidsTheMap(t *testing.T) {
 	c.place.Beside = true
 	c.reopen()
 	c.Forget(c.Marked())
-	c.marks.Settle()
+	c.intentLog.Settle()
 	require.NoError(t, c.Abandon())
 	c.place.Beside, c.place.Boot = false, "next"
 	c.reopen()
@@ -362,8 +362,8 @@ func TestRingFollowsTheLoadAndSparesChecksums(t *testing.T) {
 func TestWarmRequestTakesOneCall(t *testing.T) {
 	c, block := newThinCopy(t), bytes.Repeat([]byte{7}, sums.Block)
 	const warmExtents, blocks = 16, 16 * thinExtent / sums.Block
-	c.marks.Intend(0, warmExtents-1, nil)
-	c.marks.Settle()
+	c.intentLog.Intend(0, warmExtents-1, nil)
+	c.intentLog.Settle()
 	callsFor := func(request func(sector uint64) error) int64 {
 		before := c.calls.Load()
 		for number := range uint64(blocks) {

@@ -9,7 +9,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"holdfast/xen/disk/device"
-	"holdfast/xen/disk/marks"
+	"holdfast/xen/disk/intentlog"
 	"holdfast/xen/disk/sums"
 )
 
@@ -41,7 +41,7 @@ type checksums struct {
 }
 
 // dropDigests removes the digests if an earlier release may have overwritten their blocks, and has the scrub make them anew.
-func (p Place) dropDigests(state *marks.State) error {
+func (p Place) dropDigests(state *intentlog.State) error {
 	if state.Opening != 0 {
 		return nil
 	}
@@ -58,7 +58,7 @@ func (p Place) openChecksums(size int64, opening uint64) (*checksums, error) {
 }
 
 // takeChecksums is for a copy that is being opened.
-func (p Place) takeChecksums(head *marks.Head, lastOpening uint64) (*checksums, error) {
+func (p Place) takeChecksums(head *intentlog.Head, lastOpening uint64) (*checksums, error) {
 	return p.openChecksumsWith(head.Size, func(table device.Device) (*sums.BlankMap, error) {
 		return p.takeBlankMap(table, head, lastOpening), nil
 	})

@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"holdfast/xen/disk/device"
+	"holdfast/xen/disk/intentlog"
 	"holdfast/xen/disk/layout"
-	"holdfast/xen/disk/marks"
 	"holdfast/xen/disk/sums"
 	"holdfast/xen/testbed/tools"
 )
@@ -18,7 +18,7 @@ import (
 func TestCloneLeavesOutStaleChecksums(t *testing.T) {
 	const size = 1 << 20
 	folder := tools.XFS(t, 300<<20)
-	head := marks.Head{Pool: "plant", Name: "db", VM: 1, Size: size, Extents: 1, ExtentSectors: size / Sector}
+	head := intentlog.Head{Pool: "plant", Name: "db", VM: 1, Size: size, Extents: 1, ExtentSectors: size / Sector}
 	p := Place{Folder: filepath.Join(folder, "db"), Disks: []Disk{{File: "data", Size: size}}, Parts: []layout.Part{{Size: size, Room: size}}}
 	c, err := Open(p, head)
 	require.NoError(t, err)

@@ -9,8 +9,8 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/disk/claim"
 	"holdfast/xen/disk/device"
+	"holdfast/xen/disk/intentlog"
 	"holdfast/xen/disk/layout"
-	"holdfast/xen/disk/marks"
 	"holdfast/xen/disk/sums"
 )
 
@@ -23,7 +23,7 @@ type Closed struct {
 	Suspect func(extent uint32)
 
 	place  Place
-	head   marks.Head
+	head   intentlog.Head
 	stamps []stamp
 	data   device.Device
 	sums   *sums.Sums
@@ -51,7 +51,7 @@ func openClosed(p Place, current bool) (*Closed, error) {
 	}
 	defer done()
 	p.ReplayChecksums()
-	head, state, err := p.ReadMarks()
+	head, state, err := p.ReadIntentLog()
 	if err != nil {
 		return nil, err
 	}

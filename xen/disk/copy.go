@@ -21,8 +21,8 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/disk/device"
+	"holdfast/xen/disk/intentlog"
 	"holdfast/xen/disk/layout"
-	"holdfast/xen/disk/marks"
 	"holdfast/xen/disk/sums"
 )
 
@@ -34,23 +34,23 @@ var ErrWrong = errors.New("the device returned wrong data")
 
 // Copy is an open copy. Its methods may be called from several goroutines; only the engine knows what may happen at once.
 type Copy struct {
-	data  device.Device
-	marks *marks.Marks
-	sums  *checksums
-	head  marks.Head
-	lost  bool
-	thin  []layout.Part
+	data      device.Device
+	intentLog *intentlog.Log
+	sums      *checksums
+	head      intentlog.Head
+	lost      bool
+	thin      []layout.Part
 
-	marksDevice      device.Device // below marks
+	intentLogDevice  device.Device // below marks
 	maybeUnallocated []layout.Part // see maybeUnallocatedParts
 	outside          []layout.Part // see outsideParts
 	scrub            *scrubProgress
 	secured          securedExtents
-	changedBeside    bool          // the opening has found other data or another history than the records describe
-	noHints          bool          // its void checksums describe other data, or it has never had any
-	paired           bool          // Place.Paired
-	closedAs         *marks.State  // in place of marks, during a visit to a closed copy
-	cleared          atomic.Uint64 // rises after blocks have changed without getting a checksum, and before they are released
+	changedBeside    bool             // the opening has found other data or another history than the records describe
+	noHints          bool             // its void checksums describe other data, or it has never had any
+	paired           bool             // Place.Paired
+	closedAs         *intentlog.State // in place of marks, during a visit to a closed copy
+	cleared          atomic.Uint64    // rises after blocks have changed without getting a checksum, and before they are released
 
 	promises promises
 	flusher  flusher
@@ -79,7 +79,7 @@ type Copy struct {
 }
 
 // Head returns what the copy is.
-func (c *Copy) Head() marks.Head { return c.head }
+func (c *Copy) Head() intentlog.Head { return c.head }
 
 // Lost reports whether the copy lacks something that it had called durable, and the pool does not count on it again yet.
 func (c *Copy) Lost() bool { return c.lost }
@@ -87,18 +87,18 @@ func (c *Copy) Lost() bool { return c.lost }
 // Trust has the pool count on the copy again.
 func (c *Copy) Trust() {
 	c.lost = false
-	c.marks.Trust()
+	c.intentLog.Trust()
 }
 
-// Marks returns the records beside the copy.
-func (c *Copy) Marks() *marks.Marks { return c.marks }
+// IntentLog returns the records beside the copy.
+func (c *Copy) IntentLog() *intentlog.Log { return c.intentLog }
 
 // Marked returns the extents in the write intent.
 func (c *Copy) Marked() model.Bitmap {
-	if c.marks == nil {
+	if c.intentLog == nil {
 		return c.closedAs.Marked
 	}
-	return c.marks.State().Marked
+	return c.intentLog.State().Marked
 }
 
 // span returns the blocks that so many bytes from a place on touch, and the bytes of all of them.
@@ -146,7 +146,7 @@ func (c *Copy) get(sector uint64, b []byte, spare bool) error {
 		}
 		c.busy.release(s)
 	}
-	if errors.Is(err, ErrWrong) && c.marks != nil {
+	if errors.Is(err, ErrWrong) && c.intentLog != nil {
 		c.suspect(at, len(b))
 	}
 	if err == nil && &whole[0] != &b[0] {
@@ -206,7 +206,7 @@ func (c *Copy) read(s span, begin int64, whole []byte, spare bool) error {
 // suspect has extents copied anew when the copy is opened next, whatever becomes of them until then.
 func (c *Copy) suspect(at int64, n int) {
 	extent := int64(c.head.ExtentSectors) * Sector
-	c.marks.Intend(uint32(at/extent), uint32((at+int64(n)-1)/extent), nil)
+	c.intentLog.Intend(uint32(at/extent), uint32((at+int64(n)-1)/extent), nil)
 }
 
 // Write writes from a sector on; durable: it returns when the device has it for good.
@@ -362,7 +362,7 @@ func (c *Copy) Close() error {
 	failed, blind := c.failed, slices.Clone(c.blind) // extents still leave the write intent, and are not blind then
 	c.mu.Unlock()
 	if err == nil && failed == nil { // else sums would count of what is not there
-		if err = c.marks.Rest(blind); err == nil {
+		if err = c.intentLog.Rest(blind); err == nil {
 			removeRecent(c.sums.recent.path)
 		}
 		_ = c.SaveScrub() // else some of the scrub is repeated
@@ -374,8 +374,8 @@ func (c *Copy) Close() error {
 
 // Abandon closes the copy as the end of this program would leave it.
 func (c *Copy) Abandon() (err error) {
-	if c.marks != nil {
-		err = c.marks.Close()
+	if c.intentLog != nil {
+		err = c.intentLog.Close()
 	}
 	if c.data != nil {
 		err = errors.Join(err, c.data.Close())

@@ -18,7 +18,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/disk/device"
 	"holdfast/xen/disk/device/devicetest"
-	"holdfast/xen/disk/marks"
+	"holdfast/xen/disk/intentlog"
 	"holdfast/xen/disk/sums"
 )
 
@@ -28,13 +28,13 @@ const (
 	testSize    = testExtents*testSectors*Sector - 3*Sector
 )
 
-func testHead() marks.Head {
-	return marks.Head{Pool: "plant", Name: "db", VM: 1, Size: testSize, Extents: testExtents, ExtentSectors: testSectors}
+func testHead() intentlog.Head {
+	return intentlog.Head{Pool: "plant", Name: "db", VM: 1, Size: testSize, Extents: testExtents, ExtentSectors: testSectors}
 }
 
 // machine is a copy that loses power, beside what it must hold.
 type machine struct {
-	head   marks.Head
+	head   intentlog.Head
 	t      require.TestingT
 	shelf  *devicetest.Shelf
 	place  Place
@@ -82,7 +82,7 @@ func (m *machine) open() {
 	c, err := Open(m.place, m.head)
 	require.NoError(m.t, err)
 	m.copy, m.failed = c, false
-	found := c.Marks().State().Marked
+	found := c.IntentLog().State().Marked
 	for x, ok := m.marked.Next(0); ok; x, ok = m.marked.Next(x + 1) {
 		require.True(m.t, found.Has(x), "extent %d may differ from the other copy, and nobody knows it", x)
 	}
@@ -100,7 +100,7 @@ func (m *machine) close() {
 
 func (m *machine) intend(first, last uint32) {
 	done := make(chan error, 1)
-	m.copy.Marks().Intend(first, last, func(err error) { done <- err })
+	m.copy.IntentLog().Intend(first, last, func(err error) { done <- err })
 	require.NoError(m.t, <-done)
 	for x := first; x <= last; x++ {
 		m.marked.Set(x)
@@ -344,7 +344,7 @@ func (m *machine) forget(works int) {
 // try has an extent recorded, whatever comes of it.
 func (m *machine) try() {
 	outcome := make(chan error, 1)
-	m.copy.Marks().Intend(0, 0, func(err error) { outcome <- err })
+	m.copy.IntentLog().Intend(0, 0, func(err error) { outcome <- err })
 	<-outcome
 }
 
@@ -448,7 +448,7 @@ func TestOtherCopiesAreRefused(t *testing.T) {
 	_, err := Open(m.place, head)
 	require.ErrorContains(t, err, "something else uses it")
 	require.NoError(t, m.copy.Close())
-	before, err := os.ReadFile(filepath.Join(m.place.Folder, marksFile))
+	before, err := os.ReadFile(filepath.Join(m.place.Folder, intentLogFile))
 	require.NoError(t, err)
 
 	other := head
@@ -459,7 +459,7 @@ func TestOtherCopiesAreRefused(t *testing.T) {
 	other.Size -= Sector
 	_, err = Open(m.place, other)
 	require.ErrorIs(t, err, ErrOther)
-	after, err := os.ReadFile(filepath.Join(m.place.Folder, marksFile))
+	after, err := os.ReadFile(filepath.Join(m.place.Folder, intentLogFile))
 	require.NoError(t, err)
 	require.Equal(t, before, after)
 
@@ -467,16 +467,16 @@ func TestOtherCopiesAreRefused(t *testing.T) {
 	later.Made = 9
 	c, err := Open(m.place, later)
 	require.NoError(t, err, "the one before it is void")
-	require.Equal(t, testExtents, c.Marks().State().Marked.Len())
+	require.Equal(t, testExtents, c.IntentLog().State().Marked.Len())
 	require.False(t, c.Lost())
 	require.NoError(t, c.Close())
 	_, err = Open(m.place, head)
 	require.ErrorIs(t, err, ErrLater)
 
 	newer := append([]byte("holdfast copy 2\n"), before[16:]...)
-	require.NoError(t, os.WriteFile(filepath.Join(m.place.Folder, marksFile), newer, 0o600))
+	require.NoError(t, os.WriteFile(filepath.Join(m.place.Folder, intentLogFile), newer, 0o600))
 	_, err = Open(m.place, later)
-	require.ErrorIs(t, err, marks.ErrNewer)
+	require.ErrorIs(t, err, intentlog.ErrNewer)
 }
 
 // TestVoidCopyStaysVoid: nothing that was known of a copy counts for the one that took its place, also when that is opened again.
@@ -486,13 +486,13 @@ func TestVoidCopyStaysVoid(t *testing.T) {
 		all := model.NewBitmap(testExtents)
 		all.Fill(testExtents)
 		m.copy.Forget(all)
-		require.NoError(t, m.copy.Marks().Begin(), "behind that")
+		require.NoError(t, m.copy.IntentLog().Begin(), "behind that")
 		m.marked.Reset()
 		for range openings {
 			require.NoError(t, m.copy.Close())
 			m.open()
 		}
-		require.Zero(t, m.copy.Marks().State().Marked.Len())
+		require.Zero(t, m.copy.IntentLog().State().Marked.Len())
 		require.NoError(t, m.copy.Close())
 
 		later := testHead()
@@ -500,7 +500,7 @@ func TestVoidCopyStaysVoid(t *testing.T) {
 		for range 3 {
 			c, err := Open(m.place, later)
 			require.NoError(t, err)
-			require.Equal(t, testExtents, c.Marks().State().Marked.Len(), "%d openings before", openings)
+			require.Equal(t, testExtents, c.IntentLog().State().Marked.Len(), "%d openings before", openings)
 			require.NoError(t, c.Abandon())
 		}
 	}
@@ -538,7 +538,7 @@ func TestLostCopyIsFound(t *testing.T) {
 		c, err := Open(m.place, testHead())
 		require.NoError(t, err)
 		require.True(t, c.Lost())
-		require.Equal(t, testExtents, c.Marks().State().Marked.Len())
+		require.Equal(t, testExtents, c.IntentLog().State().Marked.Len())
 		require.NoError(t, c.Close())
 	}
 	c, err := Open(m.place, testHead())
@@ -590,7 +590,7 @@ type countedDevice struct {
 
 func (c *countedDisk) Open(path string, size int64) (device.Device, error) {
 	d, err := c.Opener.Open(path, size)
-	if err != nil || strings.HasSuffix(path, marksFile) {
+	if err != nil || strings.HasSuffix(path, intentLogFile) {
 		return d, err
 	}
 	return countedDevice{d, &c.writes}, nil

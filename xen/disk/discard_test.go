@@ -12,8 +12,8 @@ import (
 
 	"holdfast/xen/disk/device"
 	"holdfast/xen/disk/device/devicetest"
+	"holdfast/xen/disk/intentlog"
 	"holdfast/xen/disk/layout"
-	"holdfast/xen/disk/marks"
 )
 
 const (
@@ -21,8 +21,8 @@ const (
 	fileSize   = 16*fileExtent - 3*Sector
 )
 
-func fileHead() marks.Head {
-	return marks.Head{Pool: "plant", Name: "db", VM: 1, Size: fileSize, Extents: 16, ExtentSectors: fileExtent / Sector}
+func fileHead() intentlog.Head {
+	return intentlog.Head{Pool: "plant", Name: "db", VM: 1, Size: fileSize, Extents: 16, ExtentSectors: fileExtent / Sector}
 }
 
 // openFileCopy opens a copy on a sparse file of the guest's, if thin, or else in a file of its own. It returns the path of the data, too.
@@ -119,7 +119,7 @@ func TestSealedDiscardsSurvivePowerLoss(t *testing.T) {
 	require.NoError(t, err)
 	want := bytes.Repeat([]byte{7}, fileExtent)
 	intended := make(chan error, 1)
-	c.Marks().Intend(0, 0, func(err error) { intended <- err })
+	c.IntentLog().Intend(0, 0, func(err error) { intended <- err })
 	require.NoError(t, <-intended)
 	require.NoError(t, c.Write(0, want, true))
 	h, late := &Held{Place: p}, bytes.Repeat([]byte{9}, Sector)

@@ -83,8 +83,8 @@ func (c *Copy) WriteExtent(x uint32, b []byte, unsure bool) error {
 // logChange puts an extent that a resync writes to into the write intent and the change record. The channel tells when that is durable.
 func (c *Copy) logChange(x uint32) <-chan error {
 	changed := make(chan error, 1)
-	c.marks.Intend(x, x, nil) // its sums are not durable before both copies forget that they differed
-	c.marks.Change(x, func(err error) { changed <- err })
+	c.intentLog.Intend(x, x, nil) // its sums are not durable before both copies forget that they differed
+	c.intentLog.Change(x, func(err error) { changed <- err })
 	return changed
 }
 
@@ -105,7 +105,7 @@ func (c *Copy) fill(sector uint64, b []byte) error {
 
 // Forget takes extents out of the write intent: both copies have them, durably. Their sums are durable before.
 func (c *Copy) Forget(extents model.Bitmap) {
-	c.marks.Forget(extents, func() error {
+	c.intentLog.Forget(extents, func() error {
 		if err := c.seeAll(extents); err != nil {
 			return err
 		}

@@ -10,7 +10,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/disk/device"
-	"holdfast/xen/disk/marks"
+	"holdfast/xen/disk/intentlog"
 	"holdfast/xen/disk/sums"
 )
 
@@ -23,7 +23,7 @@ const grownFile = "marks.larger"
 
 // Prepare makes a copy ready to be opened with larger disks. It may take as long as it takes to write to all that is
 // new. The copy may be in use meanwhile, and nothing is lost if it never grows.
-func Prepare(p Place, want marks.Head) error {
+func Prepare(p Place, want intentlog.Head) error {
 	err := p.prepare(want)
 	if err != nil {
 		err = fmt.Errorf("make room for larger disks of %s: %w", want.Name, err)
@@ -31,7 +31,7 @@ func Prepare(p Place, want marks.Head) error {
 	return err
 }
 
-func (p Place) prepare(want marks.Head) error {
+func (p Place) prepare(want intentlog.Head) error {
 	done, err := p.stay()
 	if err != nil {
 		return err
@@ -56,7 +56,7 @@ func (p Place) prepare(want marks.Head) error {
 		if err != nil {
 			return err
 		}
-		m, err := marks.Create(d, want)
+		m, err := intentlog.Create(d, want)
 		if err != nil {
 			return errors.Join(err, d.Close())
 		}
@@ -65,18 +65,18 @@ func (p Place) prepare(want marks.Head) error {
 }
 
 // present returns what copy there is, also while it is in use.
-func (p Place) present() (marks.Head, error) {
-	file, err := os.Open(filepath.Join(p.Folder, marksFile))
+func (p Place) present() (intentlog.Head, error) {
+	file, err := os.Open(filepath.Join(p.Folder, intentLogFile))
 	if err != nil {
-		return marks.Head{}, err
+		return intentlog.Head{}, err
 	}
-	found, err := marks.ReadHead(file)
+	found, err := intentlog.ReadHead(file)
 	return found, errors.Join(err, file.Close())
 }
 
 // whileIs returns what does steps of Prepare as long as the copy is the one that was found. When it has grown by another order, what was new belongs to
 // the guest.
-func (p Place) whileIs(found marks.Head) func(step func() error) error {
+func (p Place) whileIs(found intentlog.Head) func(step func() error) error {
 	return func(step func() error) error {
 		unlock, err := p.lock()
 		if err != nil {
@@ -107,7 +107,7 @@ func (p Place) lock() (unlock func(), err error) {
 }
 
 // extend makes room in files.
-func (p Place) extend(want marks.Head) (err error) {
+func (p Place) extend(want intentlog.Head) (err error) {
 	for _, d := range p.Disks {
 		if d.Path == "" && !d.removed() {
 			err = errors.Join(err, p.devices().Extend(filepath.Join(p.Folder, d.File), d.Size))
@@ -164,7 +164,7 @@ func (p Place) markAdded(set model.Bitmap, old []int64, extent int64) {
 }
 
 // grow makes a copy larger that was made for smaller disks. If there is something else, who opens it says so.
-func (p Place) grow(want *marks.Head) error {
+func (p Place) grow(want *intentlog.Head) error {
 	unlock, err := p.lock()
 	if err != nil {
 		return err
@@ -193,13 +193,13 @@ func (p Place) grow(want *marks.Head) error {
 }
 
 // prepared reports whether Prepare has done its work for just this.
-func (p Place) prepared(want *marks.Head) bool {
+func (p Place) prepared(want *intentlog.Head) bool {
 	d, err := p.devices().Open(filepath.Join(p.Folder, grownFile), 0)
 	if err != nil {
 		return false
 	}
 	defer d.Close()
-	head, err := marks.ReadHead(d)
+	head, err := intentlog.ReadHead(d)
 	return err == nil && head.Is(*want)
 }
 
@@ -218,14 +218,14 @@ func (p Place) forgetEnd(size int64) error {
 
 // succeed has a larger log take the place of the present one, with all that this knows. One that is damaged stays, to
 // be found so. differing are the new extents that are not blank.
-func (p Place) succeed(want *marks.Head, differing model.Bitmap) error {
-	old, err := p.devices().Open(filepath.Join(p.Folder, marksFile), 0)
+func (p Place) succeed(want *intentlog.Head, differing model.Bitmap) error {
+	old, err := p.devices().Open(filepath.Join(p.Folder, intentLogFile), 0)
 	if err != nil {
 		return err
 	}
 	defer old.Close()
-	known, err := marks.Open(old)
-	if errors.Is(err, marks.ErrDamaged) {
+	known, err := intentlog.Open(old)
+	if errors.Is(err, intentlog.ErrDamaged) {
 		return nil
 	}
 	if err != nil {
@@ -246,13 +246,13 @@ func (p Place) succeed(want *marks.Head, differing model.Bitmap) error {
 		differing.Set(x)
 	}
 	state.Marked = differing
-	m, err := marks.Grow(d, *want, state)
+	m, err := intentlog.Grow(d, *want, state)
 	if err != nil {
 		return errors.Join(err, d.Close())
 	}
 	err = errors.Join(m.Close(), old.Sync()) // the old one is not to be written to any more, when its name is the new one's
 	if err == nil {
-		err = p.devices().Rename(filepath.Join(p.Folder, grownFile), filepath.Join(p.Folder, marksFile))
+		err = p.devices().Rename(filepath.Join(p.Folder, grownFile), filepath.Join(p.Folder, intentLogFile))
 	}
 	if err != nil {
 		return err

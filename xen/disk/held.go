@@ -7,7 +7,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/base/iolock"
-	"holdfast/xen/disk/marks"
+	"holdfast/xen/disk/intentlog"
 )
 
 // Held are writes of a guest whose memory this host keeps too: they wait until the checkpoint to which they belong is acknowledged (R6). They outlive the
@@ -78,7 +78,7 @@ func (h *Held) Apply(last model.Seq) {
 }
 
 // Extents returns the extents of a copy with writes that it has not taken yet.
-func (h *Held) Extents(head marks.Head) model.Bitmap {
+func (h *Held) Extents(head intentlog.Head) model.Bitmap {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	extents, sectors := model.NewBitmap(int(head.Extents)), uint64(head.ExtentSectors)

@@ -10,7 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"holdfast/engine/model"
-	"holdfast/xen/disk/marks"
+	"holdfast/xen/disk/intentlog"
 )
 
 // heldMachine is a copy whose guest's writes wait for checkpoints.
@@ -153,7 +153,7 @@ func TestHeldOutOfOrder(t *testing.T) {
 func TestHeldBeyondMemory(t *testing.T) {
 	const extents, extent = 96, 1 << 20
 	place := Place{Folder: t.TempDir(), Disks: []Disk{{File: "data", Size: extents * extent}}}
-	c, err := Open(place, marks.Head{Pool: "plant", Name: "db", VM: 1, Size: extents * extent, Extents: extents, ExtentSectors: extent / Sector})
+	c, err := Open(place, intentlog.Head{Pool: "plant", Name: "db", VM: 1, Size: extents * extent, Extents: extents, ExtentSectors: extent / Sector})
 	require.NoError(t, err)
 	h := &Held{Place: place}
 	for i := range extents {

@@ -14,7 +14,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/disk/claim"
 	"holdfast/xen/disk/device"
-	"holdfast/xen/disk/marks"
+	"holdfast/xen/disk/intentlog"
 	"holdfast/xen/disk/sums"
 )
 
@@ -84,7 +84,7 @@ var (
 
 // load reads what an earlier life knew of a copy. void: it has other data since.
 // A copy takes over the data of the one that it replaces, and therefore its shared holes.
-func (h *holes) load(p Place, head *marks.Head, void bool) error {
+func (h *holes) load(p Place, head *intentlog.Head, void bool) error {
 	h.path, h.made, h.files = filepath.Join(p.Folder, holesFile), head.Made, p.devices()
 	h.publish(map[int64]hole{})
 	text, err := os.ReadFile(h.path)

@@ -6,14 +6,14 @@ import (
 	"slices"
 
 	"holdfast/engine/model"
-	"holdfast/xen/disk/marks"
+	"holdfast/xen/disk/intentlog"
 )
 
 // A forced start makes a new copy out of an old one, because its write intent is about a former partner. The data stays as it is,
 // and so do its checksums and bad blocks.
 
 // inherit returns the state with which the log of such a copy begins, or nil if the old copy's checksums do not count.
-func (p Place) inherit(old *marks.Marks, want *marks.Head) *marks.State {
+func (p Place) inherit(old *intentlog.Log, want *intentlog.Head) *intentlog.State {
 	found, state := old.Head(), old.State()
 	sameShape := slices.Equal(found.Sizes(), want.Sizes()) && found.Extents == want.Extents
 	if !p.InSync || !sameShape || state.Lost || p.writtenSinceClose(&state) {
@@ -24,12 +24,12 @@ func (p Place) inherit(old *marks.Marks, want *marks.Head) *marks.State {
 	}
 	all := model.NewBitmap(int(want.Extents))
 	all.Fill(int(want.Extents))
-	return &marks.State{Marked: all, Clean: true, Blind: unreliableExtents(&state), Opening: state.Opening}
+	return &intentlog.State{Marked: all, Clean: true, Blind: unreliableExtents(&state), Opening: state.Opening}
 }
 
 // writtenSinceClose reports whether a file shows a write from dom0, such as that of fsck. An old copy need not have a Baseline.
-func (p Place) writtenSinceClose(state *marks.State) bool {
-	log, err := os.Stat(filepath.Join(p.Folder, marksFile))
+func (p Place) writtenSinceClose(state *intentlog.State) bool {
+	log, err := os.Stat(filepath.Join(p.Folder, intentLogFile))
 	if closed := state.Clean && state.Blind.Len() == 0; err != nil || !closed {
 		return false
 	}
@@ -40,7 +40,7 @@ func (p Place) writtenSinceClose(state *marks.State) bool {
 }
 
 // passOnHoles makes the bad block list of a copy that of another generation.
-func (p Place) passOnHoles(from *marks.Head, to model.Gen) error {
+func (p Place) passOnHoles(from *intentlog.Head, to model.Gen) error {
 	var h holes
 	if err := h.load(p, from, false); err != nil || len(h.of) == 0 {
 		return err

@@ -27,7 +27,7 @@ func TestWhichNewCopiesInheritChecksums(t *testing.T) {
 			m.write(0, testSectors, true)
 			m.copy.Forget(m.copy.Marked())
 			m.marked.Reset()
-			require.NoError(t, m.copy.Marks().Begin(), "behind that")
+			require.NoError(t, m.copy.IntentLog().Begin(), "behind that")
 			m.damage(0)
 			require.ErrorIs(t, m.copy.Read(0, block), ErrWrong)
 			m.close()

@@ -12,7 +12,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/disk/device"
-	"holdfast/xen/disk/marks"
+	"holdfast/xen/disk/intentlog"
 )
 
 // journal is the file beside a copy with the writes of one epoch that were promised to be durable before they are on the copy. Writing them again does no
@@ -60,7 +60,7 @@ var errDiscarded = errors.New("the writes were given up")
 // write replaces the content, durably. What it had is durable on the copy. wanted reports whether nobody has given the writes up: else their data may
 // have made room for others.
 func (j *journal) write(p Place, c *Copy, writes []held, s *spill, wanted func() bool) error {
-	size := int64(marks.HeadBytes)
+	size := int64(intentlog.HeadBytes)
 	for i := range writes {
 		size += writeHead + int64(writes[i].data.n)
 	}
@@ -73,7 +73,7 @@ func (j *journal) write(p Place, c *Copy, writes []held, s *spill, wanted func()
 	}
 	j.live, j.last = true, held{}
 	sum, b := crc32.New(table), []byte(nil)
-	out := bufio.NewWriterSize(io.MultiWriter(io.NewOffsetWriter(j.d, marks.HeadBytes), sum), int(min(size, journalBuffer)))
+	out := bufio.NewWriterSize(io.MultiWriter(io.NewOffsetWriter(j.d, intentlog.HeadBytes), sum), int(min(size, journalBuffer)))
 	format := journalFormat
 	for i := range writes {
 		w := &writes[i]
@@ -100,14 +100,14 @@ func (j *journal) write(p Place, c *Copy, writes []held, s *spill, wanted func()
 	if !wanted() {
 		return errDiscarded
 	}
-	e := epoch{Made: c.head.Made, Bytes: size - marks.HeadBytes, Sum: sum.Sum32()}
+	e := epoch{Made: c.head.Made, Bytes: size - intentlog.HeadBytes, Sum: sum.Sum32()}
 	if encoded := preimages.Encode(e.Sum); encoded != nil {
 		if _, err := j.d.WriteAt(encoded, size); err != nil {
 			return err
 		}
 		e.Preimages = int64(len(encoded))
 	}
-	if _, err := j.d.WriteAt(marks.EncodeHead(format, e), 0); err != nil {
+	if _, err := j.d.WriteAt(intentlog.EncodeHead(format, e), 0); err != nil {
 		return err
 	}
 	if err := j.d.Sync(); err != nil {
@@ -186,7 +186,7 @@ func (j *journal) replay(p Place, c *Copy) (err error) {
 			err = errors.Join(err, j.close()) // else it would be in use the next time
 		}
 	}()
-	d, err := p.devices().Open(filepath.Join(p.Folder, journalFile), marks.HeadBytes)
+	d, err := p.devices().Open(filepath.Join(p.Folder, journalFile), intentlog.HeadBytes)
 	if errors.Is(err, fs.ErrNotExist) {
 		j.read = true
 		return nil
@@ -216,7 +216,7 @@ func (j *journal) pending(p Place, made model.Gen) (bool, error) {
 	if j.read || j.d != nil {
 		return j.live, nil
 	}
-	d, err := p.devices().Open(filepath.Join(p.Folder, journalFile), marks.HeadBytes)
+	d, err := p.devices().Open(filepath.Join(p.Folder, journalFile), intentlog.HeadBytes)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
@@ -239,7 +239,7 @@ func (j *journal) takeUp(p Place) error {
 	if !j.live || j.d != nil {
 		return nil
 	}
-	d, err := p.devices().Open(filepath.Join(p.Folder, journalFile), marks.HeadBytes)
+	d, err := p.devices().Open(filepath.Join(p.Folder, journalFile), intentlog.HeadBytes)
 	if errors.Is(err, fs.ErrNotExist) {
 		j.live = false
 		return nil
@@ -252,26 +252,26 @@ func (j *journal) takeUp(p Place) error {
 
 // epoch reads what the file has. whole: it is all there. Else a loss of power came before anybody was told that it is.
 func (j *journal) epoch() (e epoch, whole bool, err error) {
-	head := make([]byte, marks.HeadBytes)
-	if _, err := io.ReadFull(io.NewSectionReader(j.d, 0, marks.HeadBytes), head); err != nil {
+	head := make([]byte, intentlog.HeadBytes)
+	if _, err := io.ReadFull(io.NewSectionReader(j.d, 0, intentlog.HeadBytes), head); err != nil {
 		return e, false, err
 	}
 	format := journalFormat
 	if bytes.HasPrefix(head, []byte(discardFormat)) {
 		format = discardFormat
 	}
-	if err := marks.DecodeHead(head, format, &e); errors.Is(err, marks.ErrNewer) {
+	if err := intentlog.DecodeHead(head, format, &e); errors.Is(err, intentlog.ErrNewer) {
 		return e, false, err
 	} else if err != nil {
 		return e, false, nil
 	}
 	sum := crc32.New(table)
-	n, err := io.Copy(sum, io.NewSectionReader(j.d, marks.HeadBytes, e.Bytes))
+	n, err := io.Copy(sum, io.NewSectionReader(j.d, intentlog.HeadBytes, e.Bytes))
 	return e, n == e.Bytes && sum.Sum32() == e.Sum, err
 }
 
 func (j *journal) copyTo(c *Copy, e epoch) error {
-	preimages, err := io.ReadAll(io.NewSectionReader(j.d, marks.HeadBytes+e.Bytes, e.Preimages))
+	preimages, err := io.ReadAll(io.NewSectionReader(j.d, intentlog.HeadBytes+e.Bytes, e.Preimages))
 	if err != nil {
 		return err
 	}
@@ -290,7 +290,7 @@ func (j *journal) copyTo(c *Copy, e epoch) error {
 // eachWrite visits the writes in the first n bytes of the file, in order.
 func (j *journal) eachWrite(n int64, visit WriteVisitor) error {
 	var head [writeHead]byte
-	for r := io.NewSectionReader(j.d, marks.HeadBytes, n); ; {
+	for r := io.NewSectionReader(j.d, intentlog.HeadBytes, n); ; {
 		if _, err := io.ReadFull(r, head[:]); err == io.EOF {
 			return nil
 		} else if err != nil {

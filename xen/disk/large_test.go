@@ -14,8 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"holdfast/xen/disk/device"
+	"holdfast/xen/disk/intentlog"
 	"holdfast/xen/disk/layout"
-	"holdfast/xen/disk/marks"
 	"holdfast/xen/disk/sums"
 )
 
@@ -48,7 +48,7 @@ func (blankDevice) Close() error  { return nil }
 type blankDevices struct{ device.Opener }
 
 func (d blankDevices) Create(path string, size int64) (device.Device, error) {
-	if filepath.Base(path) == marksFile {
+	if filepath.Base(path) == intentLogFile {
 		return d.Opener.Create(path, size)
 	}
 	return blankDevice(size), nil
@@ -56,15 +56,15 @@ func (d blankDevices) Create(path string, size int64) (device.Device, error) {
 
 // openLarge opens a copy of 4 TiB. A new one has all extents in its write intent, and one that is in sync has none.
 func openLarge(t testing.TB, inSync bool) *Copy {
-	head := marks.Head{Name: "db", VM: 1, Size: largeSize, Extents: largeSize / largeExtent, ExtentSectors: largeExtent / Sector}
+	head := intentlog.Head{Name: "db", VM: 1, Size: largeSize, Extents: largeSize / largeExtent, ExtentSectors: largeExtent / Sector}
 	place := Place{
 		Folder: t.TempDir(), Devices: blankDevices{device.System},
 		Disks: []Disk{{File: "data", Size: largeSize}}, Parts: []layout.Part{{Size: largeSize, Room: largeSize}},
 	}
 	if inSync {
-		d, err := place.beside(marksFile, head.Bytes())
+		d, err := place.beside(intentLogFile, head.Bytes())
 		require.NoError(t, err)
-		m, err := marks.Grow(d, head, marks.State{})
+		m, err := intentlog.Grow(d, head, intentlog.State{})
 		require.NoError(t, err)
 		require.NoError(t, m.Close())
 	}

@@ -10,8 +10,8 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/disk/claim"
 	"holdfast/xen/disk/device"
+	"holdfast/xen/disk/intentlog"
 	"holdfast/xen/disk/layout"
-	"holdfast/xen/disk/marks"
 	"holdfast/xen/disk/sums"
 )
 
@@ -75,8 +75,8 @@ type Disk struct {
 
 // The files in the folder, beside those with disks.
 const (
-	marksFile = "marks"
-	sumsFile  = "sums"
+	intentLogFile = "marks"
+	sumsFile      = "sums"
 )
 
 // devices returns the only way to write, delete and rename anything of the copy.
@@ -93,7 +93,7 @@ func (p Place) beside(name string, size int64) (device.Device, error) {
 
 // Open opens the copy that want describes, and makes it if there is none. One that was made for an earlier generation is void: all of it counts as
 // different from any other. To the copy of another disk nothing is written.
-func Open(p Place, want marks.Head) (*Copy, error) {
+func Open(p Place, want intentlog.Head) (*Copy, error) {
 	c := newCopy(p, want)
 	err := checkSize(&want)
 	if err == nil {
@@ -105,7 +105,7 @@ func Open(p Place, want marks.Head) (*Copy, error) {
 	return c, nil
 }
 
-func newCopy(p Place, head marks.Head) *Copy {
+func newCopy(p Place, head intentlog.Head) *Copy {
 	c := &Copy{
 		head: head, thin: p.thinParts(), maybeUnallocated: p.maybeUnallocatedParts(), outside: p.outsideParts(),
 		scrub: &scrubProgress{}, paired: p.Paired,
@@ -117,7 +117,7 @@ func newCopy(p Place, head marks.Head) *Copy {
 	return c
 }
 
-func checkSize(h *marks.Head) error {
+func checkSize(h *intentlog.Head) error {
 	extent := int64(h.ExtentSectors) * Sector
 	if extent == 0 || extent%sums.Block != 0 || h.Size <= 0 || h.Size%Sector != 0 || (h.Size+extent-1)/extent != int64(h.Extents) {
 		return fmt.Errorf("no disk has %d bytes in %d extents of %d bytes", h.Size, h.Extents, extent)
@@ -143,16 +143,16 @@ func (c *Copy) open(p Place) (err error) {
 	if err := p.grow(&c.head); err != nil {
 		return err
 	}
-	if err := c.openMarks(p); err != nil {
+	if err := c.openIntentLog(p); err != nil {
 		return err
 	}
 	if err := c.openData(p); err != nil {
 		return err
 	}
-	if err := p.dropDigests(new(c.marks.State())); err != nil {
+	if err := p.dropDigests(new(c.intentLog.State())); err != nil {
 		return err
 	}
-	if c.sums, err = p.takeChecksums(&c.head, c.marks.State().Opening); err != nil {
+	if c.sums, err = p.takeChecksums(&c.head, c.intentLog.State().Opening); err != nil {
 		return err
 	}
 	return c.begin(p)
@@ -187,7 +187,7 @@ func (p Place) open(d *Disk) (device.Device, error) {
 
 // begin looks at what the last one to use the copy left.
 func (c *Copy) begin(p Place) error {
-	state := c.marks.State()
+	state := c.intentLog.State()
 	outdated := c.broken(p) || c.lost || state.Lost || p.Stale || p.Chosen && p.writtenSinceClose(&state)
 	c.lost = outdated || p.Chosen
 	if err := c.loadHoles(p); err != nil {
@@ -199,7 +199,7 @@ func (c *Copy) begin(p Place) error {
 	if err := c.restoreHoleSums(); err != nil {
 		return err
 	}
-	opening := c.marks.NewOpening()
+	opening := c.intentLog.NewOpening()
 	if err := c.sums.blank.Renew(state.Opening, opening); err != nil {
 		return err
 	}
@@ -210,10 +210,10 @@ func (c *Copy) begin(p Place) error {
 	}
 	if c.changedBeside = c.lost || p.Beside; c.changedBeside {
 		state.Marked.Fill(int(c.head.Extents))
-		c.marks.IntendAll(state.Marked, nil)
+		c.intentLog.IntendAll(state.Marked, nil)
 	}
 	if c.lost {
-		c.marks.Lose()
+		c.intentLog.Lose()
 	}
 	c.some = c.blind.Len() > 0
 	c.scrub.load(p, &c.head, c.blind, void)
@@ -279,23 +279,23 @@ func (c *Copy) contradictsChecksum(block int64, data []byte) bool {
 	return known[0] != 0 && known[0] != sums.Of(data)
 }
 
-// openMarks finds out which copy there is. Damaged records are those of a copy that lost what it had promised.
-func (c *Copy) openMarks(p Place) error {
-	d, err := p.devices().Open(filepath.Join(p.Folder, marksFile), 0)
+// openIntentLog finds out which copy there is. Damaged records are those of a copy that lost what it had promised.
+func (c *Copy) openIntentLog(p Place) error {
+	d, err := p.devices().Open(filepath.Join(p.Folder, intentLogFile), 0)
 	if errors.Is(err, os.ErrNotExist) {
 		if err = p.finishRelease(); err == nil {
-			d, err = p.beside(marksFile, c.head.Bytes())
+			d, err = p.beside(intentLogFile, c.head.Bytes())
 		}
 	}
 	if err != nil {
 		return err
 	}
-	m, err := marks.Open(d)
+	m, err := intentlog.Open(d)
 	if err == nil && m.Head().Is(c.head) {
-		c.marks, c.marksDevice = m, d
+		c.intentLog, c.intentLogDevice = m, d
 		return nil
 	}
-	var inherited *marks.State
+	var inherited *intentlog.State
 	if err == nil {
 		found := m.Head()
 		if err = c.replaces(&found, p.Supersedes); err == nil {
@@ -305,21 +305,21 @@ func (c *Copy) openMarks(p Place) error {
 			return errors.Join(err, m.Close())
 		}
 	}
-	c.lost = errors.Is(err, marks.ErrDamaged)
-	if err == nil || c.lost || errors.Is(err, marks.ErrNone) {
+	c.lost = errors.Is(err, intentlog.ErrDamaged)
+	if err == nil || c.lost || errors.Is(err, intentlog.ErrNone) {
 		if d.Size() < c.head.Bytes() {
 			if err = d.Close(); err == nil {
-				d, err = p.beside(marksFile, c.head.Bytes())
+				d, err = p.beside(intentLogFile, c.head.Bytes())
 			}
 			if err != nil {
 				return err
 			}
 		}
-		c.marksDevice = d
+		c.intentLogDevice = d
 		if inherited != nil {
-			c.marks, err = marks.Grow(d, c.head, *inherited)
+			c.intentLog, err = intentlog.Grow(d, c.head, *inherited)
 		} else {
-			c.marks, err = marks.Create(d, c.head)
+			c.intentLog, err = intentlog.Create(d, c.head)
 		}
 	}
 	if err != nil {
@@ -329,7 +329,7 @@ func (c *Copy) openMarks(p Place) error {
 }
 
 // replaces returns why a new copy must not take the place of the one that was found, or nil.
-func (c *Copy) replaces(found *marks.Head, supersedes model.Gen) error {
+func (c *Copy) replaces(found *intentlog.Head, supersedes model.Gen) error {
 	switch want := &c.head; {
 	case !found.SameVM(*want):
 		return fmt.Errorf("%w: VM %s (%d) of the pool %s", ErrOther, found.Name, found.VM, found.Pool)
@@ -348,7 +348,7 @@ func Erase(p Place, gen model.Gen) error {
 		return err
 	}
 	defer done()
-	if head, err := p.Found(); head == nil || err == nil && head.Made >= gen || errors.Is(err, marks.ErrNewer) {
+	if head, err := p.Found(); head == nil || err == nil && head.Made >= gen || errors.Is(err, intentlog.ErrNewer) {
 		return err
 	}
 	removeRecent(p.Recent)
@@ -356,7 +356,7 @@ func Erase(p Place, gen model.Gen) error {
 }
 
 // besideDisks are the files that go when the disks are left, in this order. As long as the last one is there, an interrupted Release can be done again.
-var besideDisks = []string{baselineFile, grownFile, scrubFile, digestsFile, blankFile, sumsFile, journalFile, holesFile, marksFile}
+var besideDisks = []string{baselineFile, grownFile, scrubFile, digestsFile, blankFile, sumsFile, journalFile, holesFile, intentLogFile}
 
 // Release leaves the guest's disks to whoever wants them, and removes the rest, if the copy was made up to the generation gen. The folder of disks that
 // Holdfast made gets another name, so that no later copy takes its place.
@@ -395,14 +395,14 @@ func (p Place) finishRelease() error {
 }
 
 // Found returns what copy there is, or nil.
-func (p Place) Found() (*marks.Head, error) {
-	d, err := p.devices().Open(filepath.Join(p.Folder, marksFile), 0)
+func (p Place) Found() (*intentlog.Head, error) {
+	d, err := p.devices().Open(filepath.Join(p.Folder, intentLogFile), 0)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	head, err := marks.ReadHead(d)
+	head, err := intentlog.ReadHead(d)
 	return &head, errors.Join(err, d.Close())
 }

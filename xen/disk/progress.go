@@ -9,7 +9,7 @@ func (c *Copy) Progress() device.Progress {
 	if j, several := c.data.(*joined); several {
 		disks = j.disks
 	}
-	all := device.ProgressOf(c.marksDevice)
+	all := device.ProgressOf(c.intentLogDevice)
 	for _, d := range disks {
 		if _, removed := d.(nullDevice); removed {
 			continue

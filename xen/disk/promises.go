@@ -52,7 +52,7 @@ func (p Place) promised(made model.Gen) kept {
 func (c *Copy) broken(p Place) bool {
 	c.promises.path, c.promises.files = p.Promises, p.devices()
 	k := p.promised(c.head.Made)
-	broken := k.Count > c.marks.State().Promises || !p.Beside && undone(c.data, k.Samples)
+	broken := k.Count > c.intentLog.State().Promises || !p.Beside && undone(c.data, k.Samples)
 	if c.promises.samples.stored = k.Samples; !broken && !p.Beside {
 		c.promises.samples.durable = slices.Clone(k.Samples)
 	}
@@ -67,7 +67,7 @@ func (c *Copy) Remember() error {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	count := c.marks.Promises()
+	count := c.intentLog.Promises()
 	return p.samples.store(count != p.count, func(samples []sample) error {
 		err := writeDurably(p.files, p.path, kept{c.head.Made, count, samples})
 		if p.count = 0; err == nil {

@@ -18,6 +18,6 @@ func TestFullSystemDisk(t *testing.T) {
 	require.Error(t, c.Remember())
 	require.NoError(t, os.Mkdir(filepath.Dir(place.Promises), 0o700))
 	require.NoError(t, c.Remember())
-	require.Equal(t, c.Marks().Promises(), readPromises(place.Promises).Count)
+	require.Equal(t, c.IntentLog().Promises(), readPromises(place.Promises).Count)
 	require.NoError(t, c.Close())
 }

@@ -15,7 +15,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/base/iolock"
-	"holdfast/xen/disk/marks"
+	"holdfast/xen/disk/intentlog"
 	"holdfast/xen/disk/sums"
 )
 
@@ -37,7 +37,7 @@ const (
 )
 
 // recentLayout returns how many words the bitmap in the file has, and where that and the ring begin.
-func recentLayout(head *marks.Head) (words, blindAt, ringAt int) {
+func recentLayout(head *intentlog.Head) (words, blindAt, ringAt int) {
 	const wordSize = 8
 	words, blindAt = (int(head.Extents)+63)/64, int(unsafe.Sizeof(recentHeader{}))
 	return words, blindAt, blindAt + words*wordSize
@@ -68,7 +68,7 @@ type ringFile struct {
 type recentSums struct {
 	path       string
 	writeTable func() error // hands all changes to the kernel
-	head       *marks.Head
+	head       *intentlog.Head
 	key        func(entries int) uint64
 	large      int          // entries
 	budget     int64        // bytes, for all rings of the host
@@ -82,7 +82,7 @@ type recentSums struct {
 }
 
 // recentKey ties the file to one opening of a copy in one boot. After any other opening, the copy may have writes that the ring lacks.
-func (p Place) recentKey(format string, entries int, head *marks.Head, opening uint64) uint64 {
+func (p Place) recentKey(format string, entries int, head *intentlog.Head, opening uint64) uint64 {
 	if format != releasedRecentFormat || entries != largeRecentEntries(head) {
 		format = fmt.Sprint(format, " ", entries)
 	}
@@ -90,7 +90,7 @@ func (p Place) recentKey(format string, entries int, head *marks.Head, opening u
 }
 
 // mapRing maps a file. It allocates all of it first, because a store to a full file system would end the process.
-func mapRing(path string, flags int, head *marks.Head, entries int) (r ringFile, err error) {
+func mapRing(path string, flags int, head *intentlog.Head, entries int) (r ringFile, err error) {
 	words, blindAt, ringAt := recentLayout(head)
 	size := ringAt + entries*recentEntryBytes
 	file, err := os.OpenFile(path, os.O_RDWR|unix.O_NOFOLLOW|flags, 0o600)
@@ -154,13 +154,13 @@ func (p Place) ReplayChecksums() {
 	if err != nil || p.mounted() != nil {
 		return
 	}
-	file, err := p.devices().Open(filepath.Join(p.Folder, marksFile), 0) // which locks the copy
+	file, err := p.devices().Open(filepath.Join(p.Folder, intentLogFile), 0) // which locks the copy
 	if err != nil {
 		return
 	}
 	defer file.Close() // a record is durable when Rest returns
 	defer removeRecent(p.Recent)
-	log, err := marks.Open(file)
+	log, err := intentlog.Open(file)
 	if err != nil {
 		return
 	}
@@ -189,7 +189,7 @@ func (p Place) ReplayChecksums() {
 }
 
 // storeEntries makes the data of a closed copy durable, and then the checksums in its ring. The scrub is to fill the gaps in voided.
-func (r *ringFile) storeEntries(p Place, head *marks.Head, opening uint64, voided model.Bitmap) (err error) {
+func (r *ringFile) storeEntries(p Place, head *intentlog.Head, opening uint64, voided model.Bitmap) (err error) {
 	disks, err := p.openDisks()
 	if err != nil {
 		return err

@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"sync"
 
-	"holdfast/xen/disk/marks"
+	"holdfast/xen/disk/intentlog"
 )
 
 // A copy writes its tables whenever its ring is half full, so a busy one needs a large ring. But 200 of those would fill /run. So a ring
@@ -22,7 +22,7 @@ const (
 // growingRecent keeps rings that grow at the same time from all taking the same room.
 var growingRecent sync.Mutex
 
-func largeRecentEntries(head *marks.Head) int {
+func largeRecentEntries(head *intentlog.Head) int {
 	return int(min(max(head.Size/Sector, leastRecent), mostRecent))
 }
 

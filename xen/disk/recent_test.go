@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/disk/marks"
+	"holdfast/xen/disk/intentlog"
 	"holdfast/xen/disk/sums"
 )
 
@@ -136,12 +136,12 @@ func TestDowngradeVoidsDigests(t *testing.T) {
 	m.close()
 	require.True(t, hasDigest())
 
-	head, state, err := m.place.ReadMarks()
+	head, state, err := m.place.ReadIntentLog()
 	require.NoError(t, err)
 	state.Opening = 0
-	file, err := m.shelf.Open(filepath.Join(m.place.Folder, marksFile), 0)
+	file, err := m.shelf.Open(filepath.Join(m.place.Folder, intentLogFile), 0)
 	require.NoError(t, err)
-	log, err := marks.Grow(file, head, state)
+	log, err := intentlog.Grow(file, head, state)
 	require.NoError(t, err)
 	require.NoError(t, log.Close())
 	require.False(t, hasDigest())

@@ -8,8 +8,8 @@ import (
 	"slices"
 
 	"holdfast/xen/disk/device"
+	"holdfast/xen/disk/intentlog"
 	"holdfast/xen/disk/layout"
-	"holdfast/xen/disk/marks"
 	"holdfast/xen/disk/sums"
 )
 
@@ -105,7 +105,7 @@ func Recognize(p Place, index int, path string, samples map[int64]uint32) (Match
 	defer backup.close()
 	c.compareSamples(d, samples, backup)
 	err = c.compareChecksums(p, index, d, backup)
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, marks.ErrNone) || errors.Is(err, marks.ErrDamaged) || errors.Is(err, device.ErrSize) {
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, intentlog.ErrNone) || errors.Is(err, intentlog.ErrDamaged) || errors.Is(err, device.ErrSize) {
 		err = nil // the copy has no checksums
 	}
 	return c.match(), err
@@ -139,7 +139,7 @@ func (c *comparison) compareSamples(d device.Device, samples map[int64]uint32, b
 
 func (c *comparison) compareChecksums(p Place, index int, d device.Device, backup restoredDisk) error {
 	p.ReplayChecksums()
-	head, state, err := p.ReadMarks()
+	head, state, err := p.ReadIntentLog()
 	if err != nil {
 		return err
 	}

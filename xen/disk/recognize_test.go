@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"holdfast/xen/disk/intentlog"
 	"holdfast/xen/disk/layout"
-	"holdfast/xen/disk/marks"
 	"holdfast/xen/disk/sums"
 )
 
@@ -44,7 +44,7 @@ func TestRecognize(t *testing.T) {
 	assert.Equal(t, MatchFull, match(own, samples))
 	assert.Equal(t, MatchNone, match(image(map[int64]byte{0: 'X'}), samples))
 
-	head := marks.Head{Name: "db", VM: 1, Size: size, Extents: size / extent, ExtentSectors: extent / Sector}
+	head := intentlog.Head{Name: "db", VM: 1, Size: size, Extents: size / extent, ExtentSectors: extent / Sector}
 	c, err := Open(p, head)
 	require.NoError(t, err)
 	require.NoError(t, c.Write(far/Sector, block('B'), true))
@@ -92,7 +92,7 @@ func TestNewDiskThatWasFilledBeforeACrashIsNoOtherDisk(t *testing.T) {
 	parts, err := (&layout.Layout{Extent: size, Sizes: []int64{size}}).Parts()
 	require.NoError(t, err)
 	p := Place{Folder: t.TempDir(), Parts: parts, Disks: []Disk{{File: "data", Size: size}}}
-	head := marks.Head{Name: "db", VM: 1, Size: size, Extents: 1, ExtentSectors: size / Sector}
+	head := intentlog.Head{Name: "db", VM: 1, Size: size, Extents: 1, ExtentSectors: size / Sector}
 	c, err := Open(p, head)
 	require.NoError(t, err)
 	_, err = c.ReadExtent(0) // which gives its zeros checksums
@@ -114,7 +114,7 @@ func TestFilledZerosCountAgainstADeviceAfterADaemonCrash(t *testing.T) {
 	parts, err := (&layout.Layout{Extent: size, Sizes: []int64{size}}).Parts()
 	require.NoError(t, err)
 	p := Place{Folder: t.TempDir(), Recent: filepath.Join(t.TempDir(), "ring"), Parts: parts, Disks: []Disk{{File: "data", Size: size}}}
-	head := marks.Head{Name: "db", VM: 1, Size: size, Extents: 1, ExtentSectors: size / Sector}
+	head := intentlog.Head{Name: "db", VM: 1, Size: size, Extents: 1, ExtentSectors: size / Sector}
 	c, err := Open(p, head)
 	require.NoError(t, err)
 	_, err = c.ReadExtent(0) // which gives its zeros checksums

@@ -78,8 +78,8 @@ func (c *Copy) BeforeReplay(preimages Preimages, eachWrite func(WriteVisitor) er
 	}
 	for number, isLaterWrite := range found {
 		if isLaterWrite && !c.changedBeside { // before the replay destroys the evidence
-			c.marks.Lose()
-			return cmp.Or(c.marks.Begin(), ErrNewerThanJournal)
+			c.intentLog.Lose()
+			return cmp.Or(c.intentLog.Begin(), ErrNewerThanJournal)
 		}
 		unsaved[number] = true
 	}

@@ -26,7 +26,7 @@ func sealedOnOwnDevice(t *testing.T, later []byte) Place {
 	c, err := Open(p, fileHead())
 	require.NoError(t, err)
 	intended := make(chan error, 1)
-	c.Marks().Intend(0, 0, func(err error) { intended <- err })
+	c.IntentLog().Intend(0, 0, func(err error) { intended <- err })
 	require.NoError(t, <-intended)
 	require.NoError(t, c.Write(0, append(filledBlock(7), filledBlock(7)...), true))
 	require.NoError(t, c.sums.Sync())

@@ -54,7 +54,7 @@ type Stage struct {
 
 // NewStage creates a stage that reads as zeros. id must be new, and usable in a file name.
 func NewStage(p Place, id string) (*Stage, error) {
-	head, _, err := p.ReadMarks()
+	head, _, err := p.ReadIntentLog()
 	if err != nil {
 		return nil, err
 	}

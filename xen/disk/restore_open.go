@@ -7,16 +7,16 @@ import (
 	"slices"
 
 	"holdfast/xen/disk/device"
+	"holdfast/xen/disk/intentlog"
 	"holdfast/xen/disk/layout"
-	"holdfast/xen/disk/marks"
 	"holdfast/xen/disk/sums"
 )
 
 // OpenRestored opens a copy after FinishRestore, and ends the restore. The copy gets the stage's checksums, and all of it counts as
 // different from the other one, unless paired is set. That says that the other copy has the same data apart from its own write
 // intent, or will have every extent in that. A recovery copy lacks all of it either way.
-func OpenRestored(p Place, want marks.Head, paired bool) (*Copy, error) {
-	found, _, err := p.ReadMarks()
+func OpenRestored(p Place, want intentlog.Head, paired bool) (*Copy, error) {
+	found, _, err := p.ReadIntentLog()
 	paired = paired && err == nil && found.Is(want) && p.Supersedes == 0 // else it grows, is made anew, or becomes a recovery copy
 	p.Beside = true
 	if err := p.devices().Remove(filepath.Join(p.Folder, holesFile)); err != nil { // every block was replaced, if only by the same bytes
@@ -28,7 +28,7 @@ func OpenRestored(p Place, want marks.Head, paired bool) (*Copy, error) {
 	}
 	err = c.adoptSums(filepath.Join(p.Folder, restoredSumsFile), layout.Part{Size: want.Size})
 	if err == nil && paired && !c.lost {
-		c.Forget(c.marks.State().Marked)
+		c.Forget(c.intentLog.State().Marked)
 		err = c.logInUse() // which waits for that
 	}
 	if err == nil {

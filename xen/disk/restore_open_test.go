@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
+	"holdfast/xen/disk/intentlog"
 	"holdfast/xen/disk/layout"
-	"holdfast/xen/disk/marks"
 	"holdfast/xen/disk/sums"
 	"holdfast/xen/testbed/tools"
 )
@@ -19,8 +19,8 @@ const revertedSize = 4 << 20
 var stagedBlock = bytes.Repeat([]byte("new!"), sums.Block/4)
 
 // revertedCopy returns a closed copy that has been overwritten by a stage with block 1, and a damaged block 3.
-func revertedCopy(t *testing.T, folder string) (Place, marks.Head) {
-	head := marks.Head{Pool: "plant", Name: "db", VM: 1, Size: revertedSize, Extents: 4, ExtentSectors: 1 << 20 / Sector}
+func revertedCopy(t *testing.T, folder string) (Place, intentlog.Head) {
+	head := intentlog.Head{Pool: "plant", Name: "db", VM: 1, Size: revertedSize, Extents: 4, ExtentSectors: 1 << 20 / Sector}
 	p := Place{
 		Folder: filepath.Join(folder, "db"), Disks: []Disk{{File: "data", Size: revertedSize}},
 		Parts: []layout.Part{{Size: revertedSize, Room: revertedSize}},
@@ -69,14 +69,14 @@ func TestReflinkedRestoreKeepsChecksumsAndReservedSpace(t *testing.T) {
 func TestOnlyAPairedRestoreClearsTheWriteIntent(t *testing.T) {
 	for name, test := range map[string]struct {
 		paired          bool
-		change          func(*Place, *marks.Head)
+		change          func(*Place, *intentlog.Head)
 		marked, changed int
 	}{
-		"paired":    {true, func(*Place, *marks.Head) {}, 0, 4},
-		"alone":     {false, func(*Place, *marks.Head) {}, 4, 0},
-		"stale":     {true, func(p *Place, _ *marks.Head) { p.Stale = true }, 4, 0},
-		"recovery":  {true, func(p *Place, _ *marks.Head) { p.Supersedes = 1 }, 4, 0},
-		"made anew": {true, func(_ *Place, h *marks.Head) { h.Made++ }, 4, 0},
+		"paired":    {true, func(*Place, *intentlog.Head) {}, 0, 4},
+		"alone":     {false, func(*Place, *intentlog.Head) {}, 4, 0},
+		"stale":     {true, func(p *Place, _ *intentlog.Head) { p.Stale = true }, 4, 0},
+		"recovery":  {true, func(p *Place, _ *intentlog.Head) { p.Supersedes = 1 }, 4, 0},
+		"made anew": {true, func(_ *Place, h *intentlog.Head) { h.Made++ }, 4, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p, head := revertedCopy(t, t.TempDir())
@@ -84,8 +84,8 @@ func TestOnlyAPairedRestoreClearsTheWriteIntent(t *testing.T) {
 			c, err := OpenRestored(p, head, test.paired)
 			require.NoError(t, err)
 			defer c.Close()
-			require.Equal(t, test.marked, c.Marks().State().Marked.Len())
-			require.Equal(t, test.changed, c.Marks().State().Changed.Len())
+			require.Equal(t, test.marked, c.IntentLog().State().Marked.Len())
+			require.Equal(t, test.changed, c.IntentLog().State().Changed.Len())
 			require.False(t, Restoring(p))
 		})
 	}

@@ -9,7 +9,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/disk/claim"
-	"holdfast/xen/disk/marks"
+	"holdfast/xen/disk/intentlog"
 )
 
 // scrubFile has a storedScrub, in JSON. If it is lost, work is repeated.
@@ -24,7 +24,7 @@ type storedScrub struct {
 }
 
 // setOrAll decodes one of the sets. It returns all extents if there was no file, or the copy has grown since.
-func (s *storedScrub) setOrAll(data []byte, head *marks.Head) model.Bitmap {
+func (s *storedScrub) setOrAll(data []byte, head *intentlog.Head) model.Bitmap {
 	set, ok := model.ParseBitmap(data, int(head.Extents))
 	if !ok || s.Size != head.Size {
 		set = model.NewBitmap(int(head.Extents))
@@ -57,7 +57,7 @@ type scrubProgress struct {
 }
 
 // load continues where the last user of the copy has stopped. void says that the copy has had other data since.
-func (s *scrubProgress) load(p Place, head *marks.Head, blind model.Bitmap, void bool) {
+func (s *scrubProgress) load(p Place, head *intentlog.Head, blind model.Bitmap, void bool) {
 	s.files, s.path, s.extents = p.devices(), filepath.Join(p.Folder, scrubFile), int(head.Extents)
 	stored := p.readScrub()
 	if stored.Size != 0 && (void || stored.Made != head.Made) {

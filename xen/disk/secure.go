@@ -25,7 +25,7 @@ type securedExtents struct {
 // SecureChecksums secures the extents that nobody has written to since the last call. It must not be called concurrently.
 func (c *Copy) SecureChecksums() error {
 	c.sums.recent.shrinkIfQuiet()
-	s, idle := &c.secured, c.marks.State().Marked
+	s, idle := &c.secured, c.intentLog.State().Marked
 	s.logging.Lock()
 	s.waits = 0
 	c.mu.Lock()
@@ -105,12 +105,12 @@ func (c *Copy) logSecured(extents model.Bitmap) (err error) {
 	s.extents.Union(extents) // after an error the log may have either set
 	c.mu.Unlock()
 	if extents.Len() == 0 {
-		err = c.marks.Begin()
+		err = c.intentLog.Begin()
 	} else {
 		others := model.NewBitmap(int(c.head.Extents))
 		others.Fill(int(c.head.Extents))
 		others.Subtract(extents)
-		err = c.marks.Rest(others)
+		err = c.intentLog.Rest(others)
 	}
 	if err != nil {
 		return err

@@ -30,7 +30,7 @@ type wornDevice struct {
 
 func (w *wornDisk) Open(path string, size int64) (device.Device, error) {
 	d, err := w.Opener.Open(path, size)
-	if err != nil || strings.HasSuffix(path, marksFile) {
+	if err != nil || strings.HasSuffix(path, intentLogFile) {
 		return d, err
 	}
 	return wornDevice{d, w}, nil

@@ -23,7 +23,7 @@ func broughtCopy(t *testing.T) *machine {
 	m.place.Parts = []layout.Part{{Size: testSize, Room: testExtents * testSectors * Sector}}
 	m.copy.Forget(m.marked)
 	m.marked.Reset()
-	require.NoError(t, m.copy.Marks().Begin())
+	require.NoError(t, m.copy.IntentLog().Begin())
 	require.NoError(t, m.copy.Close())
 	require.NoError(t, os.WriteFile(filepath.Join(m.place.Folder, "data"), broughtData, 0o600))
 	m.open()

@@ -11,7 +11,7 @@ import (
 
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/disk/device"
-	"holdfast/xen/disk/marks"
+	"holdfast/xen/disk/intentlog"
 	"holdfast/xen/testbed/daemontest"
 )
 
@@ -35,7 +35,7 @@ func (g *diskGuest) awaitNoIntent(m *daemontest.Member) {
 		d, err := device.System.Open(snapshot, 0)
 		require.NoError(t, err)
 		defer d.Close()
-		records, err := marks.Open(d)
+		records, err := intentlog.Open(d)
 		require.NoError(t, err)
 		assert.Zero(t, records.State().Marked.Len())
 		assert.NoError(t, records.Detach())

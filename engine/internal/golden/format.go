@@ -29,7 +29,7 @@ func Effect(e *model.Effect) string {
 		fmt.Fprintf(&b, " extent=%d", e.Count)
 	}
 	if e.Kind == model.EffectIntent && e.Data == nil {
-		marks, _ := e.Marks(int(e.Last) + 1)
+		marks, _ := e.Intent(int(e.Last) + 1)
 		b.WriteString(" " + Extents(marks.Bytes()))
 	} else if e.Kind == model.EffectExtentRead || e.Kind == model.EffectExtentWrite {
 		parts(&b, e.Data)

@@ -16,7 +16,7 @@ import (
 
 	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
-	intentlog "holdfast/xen/disk/marks"
+	intentlog "holdfast/xen/disk/intentlog"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/device"
-	intentlog "holdfast/xen/disk/marks"
+	intentlog "holdfast/xen/disk/intentlog"
 )
 
 // This file has what the pool owes for a rotten block whose checksum a later fault of the plan makes void. Of an unreadable block the pool

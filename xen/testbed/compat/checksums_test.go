@@ -11,7 +11,7 @@ import (
 
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/disk/device"
-	"holdfast/xen/disk/marks"
+	"holdfast/xen/disk/intentlog"
 )
 
 // TestStoredPoolGetsItsChecksums: the VMs stay redundant meanwhile, and those that are off need no resync. The others have one in any
@@ -119,7 +119,7 @@ func (m *process) awaitNoWriteIntent(vm string) {
 	m.await("the write intent of "+vm+" to end", func(*v1.StatusResponse) bool {
 		file, err := device.ReadOnly.Open(filepath.Join(m.state, "disks", vm, "marks"), 0)
 		require.NoError(m.t, err)
-		log, err := marks.Open(file)
+		log, err := intentlog.Open(file)
 		require.NoError(m.t, err)
 		defer log.Close()
 		return log.State().Marked.Len() == 0

@@ -9,7 +9,7 @@ import (
 
 	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/disk/marks"
+	"holdfast/xen/disk/intentlog"
 )
 
 // A daemon of 2224dab does not update a copy's record. One that was left while the copy was partial must not count after the next upgrade.
@@ -32,7 +32,7 @@ func TestRecordFromBeforeADowngradeIsIgnored(t *testing.T) {
 		VM     model.VMID `json:"number"`
 		model.CopyRecord
 	}{7, 1, model.CopyRecord{Partial: true, History: []model.Branch{{Gen: 99, ID: 1}}}}
-	require.NoError(t, os.WriteFile(filepath.Join(folder, "record"), append(make([]byte, marks.HeadBytes), marks.EncodeHead("holdfast record 1\n", stale)...), 0o600))
+	require.NoError(t, os.WriteFile(filepath.Join(folder, "record"), append(make([]byte, intentlog.HeadBytes), intentlog.EncodeHead("holdfast record 1\n", stale)...), 0o600))
 	for _, m := range p.members() {
 		m.program = todaysProgram(t)
 	}

@@ -67,7 +67,7 @@ func Open(p disk.Place, c *disk.Copy, opt Options) (*Journal, error) {
 	}
 	j.seeding, j.touched = s.Number == 0 && (opt.Blank || !opt.Preserve), model.NewBitmap(int(head.Extents))
 	marked := make(chan error, 1)
-	c.Marks().Intend(0, head.Extents-1, func(err error) { marked <- err })
+	c.IntentLog().Intend(0, head.Extents-1, func(err error) { marked <- err })
 	// Store skips what the copy has already, and an earlier daemon may have left that in the page cache.
 	if err = errors.Join(<-marked, c.Flush()); err == nil {
 		err = errors.Join(s.write(j.stateFile), removeSegments(p))
@@ -111,8 +111,8 @@ func Replay(p disk.Place, c *disk.Copy) error {
 	case c.Lost():
 		return discard(p, s.Since)
 	}
-	c.Marks().Lose()
-	return errors.Join(err, c.Marks().Begin())
+	c.IntentLog().Lose()
+	return errors.Join(err, c.IntentLog().Begin())
 }
 
 func replay(p disk.Place, c *disk.Copy, s state) error {

@@ -19,8 +19,8 @@ import (
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/device"
 	"holdfast/xen/disk/device/devicetest"
+	"holdfast/xen/disk/intentlog"
 	"holdfast/xen/disk/layout"
-	"holdfast/xen/disk/marks"
 	"holdfast/xen/disk/sums"
 )
 
@@ -29,7 +29,7 @@ const (
 	testSize   = 2*testExtent + 4608 // the last extent is short, and ends within a block
 )
 
-var testHead = marks.Head{Pool: "plant", Name: "db", VM: 1, Size: testSize, Extents: 3, ExtentSectors: testExtent / sector}
+var testHead = intentlog.Head{Pool: "plant", Name: "db", VM: 1, Size: testSize, Extents: 3, ExtentSectors: testExtent / sector}
 
 func noise(seed byte, size int) []byte {
 	b := make([]byte, size)
@@ -223,7 +223,7 @@ func TestFormerHomeStaysWholeUntilTheFirstPoint(t *testing.T) {
 	require.NoError(t, s.open(Options{Preserve: true}))
 	require.NoError(t, s.extents(noise(2, testSize)))
 	assert.Equal(t, old, s.content())
-	assert.EqualValues(t, testHead.Extents, s.copy.Marks().State().Marked.Len())
+	assert.EqualValues(t, testHead.Extents, s.copy.IntentLog().State().Marked.Len())
 }
 
 func TestDropAndInvalidEntries(t *testing.T) {
@@ -323,7 +323,7 @@ func TestStoredJournalOpens(t *testing.T) {
 	store := func(file, content string, size int) {
 		require.NoError(t, os.WriteFile(filepath.Join(s.place.Folder, file), append([]byte(content), make([]byte, size-len(content))...), 0o600))
 	}
-	store(stateFile, storedState, marks.HeadBytes)
+	store(stateFile, storedState, intentlog.HeadBytes)
 	store(segmentPrefix+"0", storedRecords, 256<<10)
 	require.NoError(t, s.open(Options{}))
 	assert.Equal(t, Point{History: 5, Number: 2, Maker: 7}, s.journal.Point())
@@ -332,8 +332,8 @@ func TestStoredJournalOpens(t *testing.T) {
 	assert.Equal(t, want, s.content())
 
 	s.powerOff()
-	store(stateFile, "holdfast recovery 2\n", marks.HeadBytes)
-	require.ErrorIs(t, s.open(Options{}), marks.ErrNewer)
+	store(stateFile, "holdfast recovery 2\n", intentlog.HeadBytes)
+	require.ErrorIs(t, s.open(Options{}), intentlog.ErrNewer)
 }
 
 func FuzzJournal(f *testing.F) {

@@ -11,7 +11,7 @@ import (
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/claim"
 	"holdfast/xen/disk/device"
-	"holdfast/xen/disk/marks"
+	"holdfast/xen/disk/intentlog"
 )
 
 const (
@@ -58,7 +58,7 @@ func readState(p disk.Place) (s state, err error) {
 		return s, err
 	}
 	defer d.Close()
-	b := make([]byte, min(d.Size(), marks.HeadBytes))
+	b := make([]byte, min(d.Size(), intentlog.HeadBytes))
 	if _, err := d.ReadAt(b, 0); err != nil {
 		return s, err
 	}
@@ -66,10 +66,10 @@ func readState(p disk.Place) (s state, err error) {
 }
 
 func decodeState(b []byte) (s state, err error) {
-	switch err := marks.DecodeHead(b, stateFormat, &s); {
-	case errors.Is(err, marks.ErrNone):
+	switch err := intentlog.DecodeHead(b, stateFormat, &s); {
+	case errors.Is(err, intentlog.ErrNone):
 		return state{}, nil
-	case errors.Is(err, marks.ErrNewer):
+	case errors.Is(err, intentlog.ErrNewer):
 		return state{}, err
 	case err != nil || s.Segment < minSegment || s.Segment > maxSegment || s.From < 0 || s.To < s.From:
 		return state{}, fmt.Errorf("%w: its file %s is not valid", ErrDamaged, stateFile)
@@ -79,7 +79,7 @@ func decodeState(b []byte) (s state, err error) {
 
 // createState opens the state file for writing, and creates it if necessary.
 func createState(p disk.Place) (device.Device, error) {
-	d, err := devicesOf(p).Create(filepath.Join(p.Folder, stateFile), marks.HeadBytes)
+	d, err := devicesOf(p).Create(filepath.Join(p.Folder, stateFile), intentlog.HeadBytes)
 	if err != nil {
 		return nil, err
 	}
@@ -90,7 +90,7 @@ func createState(p disk.Place) (device.Device, error) {
 }
 
 func (s state) write(d device.Device) error {
-	if _, err := d.WriteAt(marks.EncodeHead(stateFormat, s), 0); err != nil {
+	if _, err := d.WriteAt(intentlog.EncodeHead(stateFormat, s), 0); err != nil {
 		return err
 	}
 	return d.Sync()

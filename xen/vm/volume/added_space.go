@@ -108,7 +108,7 @@ func (o *opener) beforeGrowth(f *finding, r *role) error {
 	}
 	// Metadata that was restored from an image may be older than the device, whose added space the guest has used since.
 	// The engine does not say that of a recovery copy, but no disk grows while it has one, so such a copy only ever repeats a growth.
-	_, state, err := o.place.ReadMarks()
+	_, state, err := o.place.ReadIntentLog()
 	mayBeRestored := o.place.Stale || o.place.Chosen || state.Lost || err != nil || r.Recovery == r.self
 	allowZeroing(&o.place, addedSpacePermit(record.Spare || mayBeRestored))
 	o.env.Failed("store the definition beside the copy", o.access.WriteFile(filepath.Join(o.place.Folder, definitionFile), []byte(r.definition)))

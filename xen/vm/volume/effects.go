@@ -96,9 +96,9 @@ func (v *Volume) markIntent(e *model.Effect) {
 	if c == nil {
 		refuse(errNotOpen)
 	} else if e.Data == nil {
-		c.Marks().Intend(e.First, e.Last, durable)
-	} else if extents, ok := e.Marks(int(v.head.Extents)); ok {
-		c.Marks().IntendAll(extents, durable)
+		c.IntentLog().Intend(e.First, e.Last, durable)
+	} else if extents, ok := e.Intent(int(v.head.Extents)); ok {
+		c.IntentLog().IntendAll(extents, durable)
 	} else {
 		refuse(fmt.Errorf("the write intent is not a set of %d extents", v.head.Extents))
 	}
@@ -116,7 +116,7 @@ func (v *Volume) clearIntent(e *model.Effect) {
 
 func (v *Volume) clearChanges(e *model.Effect) {
 	if extents, ok := model.ParseBitmap(e.Data, int(v.head.Extents)); ok && v.copy.open != nil {
-		v.copy.open.Marks().Unchange(extents)
+		v.copy.open.IntentLog().Unchange(extents)
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/device"
-	"holdfast/xen/disk/marks"
+	"holdfast/xen/disk/intentlog"
 	"holdfast/xen/disk/sums"
 )
 
@@ -46,8 +46,8 @@ func firstCopy(b *testing.B, source, target *disk.Copy) (sent int) {
 	cfg := mirror.Config{
 		Extents: int(head.Extents), ExtentSectors: head.ExtentSectors, ActiveExtents: 1024, CopyDepth: 1, IOTimeout: time.Minute, Resend: time.Second,
 	}
-	primary := mirror.NewPrimary(1, cfg, 1, 2, 1, model.Nodes(1), source.Marks().State().Marked, 1<<40)
-	replica := mirror.NewReplica(1, cfg, target.Marks().State().Marked, 2<<40)
+	primary := mirror.NewPrimary(1, cfg, 1, 2, 1, model.Nodes(1), source.IntentLog().State().Marked, 1<<40)
+	replica := mirror.NewReplica(1, cfg, target.IntentLog().State().Marked, 2<<40)
 	permit, _ := mirror.Gate(&model.Proof{Confirmed: true})
 	var out, batch model.Effects
 	var data sums.Data
@@ -94,7 +94,7 @@ func sparseCopy(b *testing.B, size int64) *disk.Copy {
 	require.NoError(b, os.Truncate(image, size))
 	c, err := disk.Open(
 		disk.Place{Folder: filepath.Join(folder, "db"), Disks: []disk.Disk{{Path: image, Size: size}}, Devices: sumsInMemory{device.System}},
-		marks.Head{Name: "db", Size: size, Extents: uint32(size / extent), ExtentSectors: uint32(extent / disk.Sector)},
+		intentlog.Head{Name: "db", Size: size, Extents: uint32(size / extent), ExtentSectors: uint32(extent / disk.Sector)},
 	)
 	require.NoError(b, err)
 	b.Cleanup(func() { _ = c.Abandon() })

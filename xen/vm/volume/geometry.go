@@ -9,8 +9,8 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/disk"
+	"holdfast/xen/disk/intentlog"
 	"holdfast/xen/disk/layout"
-	"holdfast/xen/disk/marks"
 	"holdfast/xen/hypervisor"
 )
 
@@ -47,7 +47,7 @@ func layOut(disks *hypervisor.Disks) (model.Space, []layout.Part, error) {
 // geometry describes a VM's disks, and how they lie in the single address space that the engine mirrors. Its slices are replaced and
 // never changed, so a job can keep a copy of the value.
 type geometry struct {
-	head  marks.Head // without the generation
+	head  intentlog.Head // without the generation
 	parts []layout.Part
 	disks []guestDisk
 	// byAge has the index of each disk, removed ones too, by its model.IO.Disk less 1. Both homes agree on those even while one has yet to
@@ -77,7 +77,7 @@ func (g *geometry) diskIndex(file string) int {
 func (s *Store) geometryOf(id model.VMID, name string, disks *hypervisor.Disks) (geometry, error) {
 	space, parts, err := layOut(disks)
 	g := geometry{
-		head:  marks.Head{Pool: s.cfg.Pool, Name: name, VM: id, Extents: space.Extents, ExtentSectors: space.ExtentSectors},
+		head:  intentlog.Head{Pool: s.cfg.Pool, Name: name, VM: id, Extents: space.Extents, ExtentSectors: space.ExtentSectors},
 		parts: parts, byAge: layout.ByAge(parts),
 	}
 	if err == nil {

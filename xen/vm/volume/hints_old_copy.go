@@ -9,7 +9,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/disk"
-	"holdfast/xen/disk/marks"
+	"holdfast/xen/disk/intentlog"
 )
 
 // A host that stays off after a power cut is replaced, so no resync ever asks its copy about doubtful blocks. Their hints therefore
@@ -53,9 +53,9 @@ func (o *opener) markedExtents() (marked []uint32, err error) {
 	if o.copy != nil {
 		return nil, errCopyReopens
 	}
-	_, state, err := o.place.ReadMarks()
+	_, state, err := o.place.ReadIntentLog()
 	switch {
-	case errors.Is(err, fs.ErrNotExist), errors.Is(err, marks.ErrNone):
+	case errors.Is(err, fs.ErrNotExist), errors.Is(err, intentlog.ErrNone):
 		return nil, nil
 	case err != nil:
 		return nil, err

@@ -13,8 +13,8 @@ import (
 	"holdfast/xen/core/node"
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/claim"
+	"holdfast/xen/disk/intentlog"
 	"holdfast/xen/disk/layout"
-	"holdfast/xen/disk/marks"
 	"holdfast/xen/vm/recovery"
 )
 
@@ -67,8 +67,8 @@ type finding struct {
 	// edited says that whatever is not recognized looks like a change from dom0, about which keep-copy decides.
 	edited bool
 
-	head   *marks.Head   // nil: there is none, or it is damaged
-	stored *storedRecord // as it was read; nil: there is none
+	head   *intentlog.Head // nil: there is none, or it is damaged
+	stored *storedRecord   // as it was read; nil: there is none
 	// record is that of this VM's copy, as it is to be stored; nil: there is no such copy.
 	record *storedRecord
 	// reserved says that the VM's first disk is on a device of this host that has never been opened.
@@ -98,7 +98,7 @@ func (o *opener) inspect(r *role) (f finding, err error) {
 		return f, err
 	}
 	head, err := o.place.Found()
-	damaged, unfinished := errors.Is(err, marks.ErrDamaged), errors.Is(err, marks.ErrNone)
+	damaged, unfinished := errors.Is(err, intentlog.ErrDamaged), errors.Is(err, intentlog.ErrNone)
 	if err == nil {
 		f.head = head
 	} else if !damaged && !unfinished {
@@ -158,7 +158,7 @@ func (o *opener) hasDiskFile(r *role) bool {
 //
 // Claims cannot tell either: a VM may have been forgotten while its host ran a release without claims, or was down for the upgrade.
 // Its copy has none then, and the next VM with its name and number would adopt it.
-func madeUpTo(place disk.Place, head *marks.Head, record *storedRecord, gen model.Gen) (bool, error) {
+func madeUpTo(place disk.Place, head *intentlog.Head, record *storedRecord, gen model.Gen) (bool, error) {
 	if head == nil && record == nil || head != nil && head.Made > gen || record != nil && gen != 0 && record.Past >= gen {
 		return false, nil
 	}
@@ -170,7 +170,7 @@ func madeUpTo(place disk.Place, head *marks.Head, record *storedRecord, gen mode
 }
 
 // missingFiles returns the files that a copy with the given header should have, and has not.
-func (o *opener) missingFiles(r *role, head *marks.Head) (missing []string) {
+func (o *opener) missingFiles(r *role, head *intentlog.Head) (missing []string) {
 	had := 1
 	if head != nil {
 		had = len(head.Sizes())
@@ -188,7 +188,7 @@ func (o *opener) missingFiles(r *role, head *marks.Head) (missing []string) {
 
 // recordOf returns the record of the copy that was found. One that a release without records made gets it here.
 func (o *opener) recordOf(f *finding, r *role, hasFile bool) storedRecord {
-	_, state, err := o.place.ReadMarks()
+	_, state, err := o.place.ReadIntentLog()
 	if f.stored != nil && !state.Unrecorded { // after a downgrade it is out of date
 		record := *f.stored
 		record.Foreign = record.Foreign || record.Member != o.cfg.Member

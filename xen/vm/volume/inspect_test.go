@@ -11,7 +11,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
 	"holdfast/xen/disk"
-	"holdfast/xen/disk/marks"
+	"holdfast/xen/disk/intentlog"
 )
 
 func TestIncompleteCopyIsRecognizedAfterADowngrade(t *testing.T) {
@@ -32,7 +32,7 @@ func TestIncompleteCopyIsRecognizedAfterADowngrade(t *testing.T) {
 		for _, x := range c.marked {
 			marked.Set(x)
 		}
-		f := finding{head: &marks.Head{Extents: 4}, stored: c.before}
+		f := finding{head: &intentlog.Head{Extents: 4}, stored: c.before}
 		assert.Equal(t, c.incomplete, f.looksIncomplete(marked), name)
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"holdfast/xen/core/node"
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/claim"
-	"holdfast/xen/disk/marks"
+	"holdfast/xen/disk/intentlog"
 	"holdfast/xen/hypervisor"
 )
 
@@ -242,7 +242,7 @@ func (g *offlineGuard) takeBaseline(gen model.Gen) {
 		counted := c.Off && c.InSync.Has(self) && (c.InSync.Len() > 1 || exists(o.place.Promises))
 		// A baseline would keep the engine from opening a copy that was made anew, and so from finding out that it is blank.
 		if record, _ := readRecord(o.place); counted && record != nil && record.Partial && !disk.Restoring(o.place) {
-			if _, state, _ := o.place.ReadMarks(); !state.Unrecorded { // after a downgrade the record is out of date
+			if _, state, _ := o.place.ReadIntentLog(); !state.Unrecorded { // after a downgrade the record is out of date
 				return errCopyGone
 			}
 		}
@@ -303,7 +303,7 @@ func (g *offlineGuard) failure(c *pool.Config) error {
 
 // lacksCopy reports whether an error says that there is no copy to guard, as opposed to one that cannot be read now.
 func lacksCopy(err error) bool {
-	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, marks.ErrNone) || errors.Is(err, marks.ErrDamaged) || errors.Is(err, disk.ErrOther) ||
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, intentlog.ErrNone) || errors.Is(err, intentlog.ErrDamaged) || errors.Is(err, disk.ErrOther) ||
 		errors.Is(err, errCopyGone)
 }
 

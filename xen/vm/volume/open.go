@@ -110,7 +110,7 @@ func (v *Volume) opened(id uint64, c *disk.Copy, err error) {
 	case id != s.request:
 		ev.Flags |= model.FlagError
 	default:
-		state := c.Marks().State()
+		state := c.IntentLog().State()
 		s.open, s.ioFailed, v.record.err = c, false, nil
 		s.common = v.findCommonState(ev.Copy, s.checkpointed)
 		ev.Count, ev.Data, ev.Changed = v.head.Extents, state.Marked.Bytes(), state.Changed.Bytes()

@@ -202,7 +202,7 @@ func (o *opener) contents(r *role, lost bool) (*Contents, error) {
 	if err != nil || f.record == nil {
 		return &Contents{}, err
 	}
-	_, state, _ := o.place.ReadMarks()
+	_, state, _ := o.place.ReadIntentLog()
 	contents := &Contents{Record: &f.record.CopyRecord, Doubtful: f.obstacle != nil || f.replaced() || state.Lost}
 	bad, err := o.place.BadBlocks()
 	contents.BadBlocks, contents.Doubtful = len(bad), contents.Doubtful || err != nil

@@ -10,7 +10,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/claim"
-	"holdfast/xen/disk/marks"
+	"holdfast/xen/disk/intentlog"
 )
 
 const (
@@ -67,14 +67,14 @@ func readRecord(p disk.Place) (newest *storedRecord, err error) {
 		return nil, err
 	}
 	defer d.Close()
-	b := make([]byte, marks.HeadBytes)
-	for slot := range min(recordSlots, d.Size()/marks.HeadBytes) {
-		if _, err := d.ReadAt(b, slot*marks.HeadBytes); err != nil {
+	b := make([]byte, intentlog.HeadBytes)
+	for slot := range min(recordSlots, d.Size()/intentlog.HeadBytes) {
+		if _, err := d.ReadAt(b, slot*intentlog.HeadBytes); err != nil {
 			return nil, fmt.Errorf("read the copy's record: %w", err)
 		}
 		r := &storedRecord{}
-		switch err := marks.DecodeHead(b, recordFormat, r); {
-		case errors.Is(err, marks.ErrNewer):
+		switch err := intentlog.DecodeHead(b, recordFormat, r); {
+		case errors.Is(err, intentlog.ErrNewer):
 			return nil, err
 		case err == nil && (newest == nil || r.Serial > newest.Serial):
 			newest = r
@@ -87,14 +87,14 @@ func readRecord(p disk.Place) (newest *storedRecord, err error) {
 func (r *storedRecord) write(p disk.Place) error {
 	next := *r
 	next.Serial++
-	for !marks.FitsHead(recordFormat, next) {
+	for !intentlog.FitsHead(recordFormat, next) {
 		next.ForgetBranch() // only with nearly everything at its limit
 	}
-	d, err := devicesOf(p).Create(filepath.Join(p.Folder, recordFile), recordSlots*marks.HeadBytes)
+	d, err := devicesOf(p).Create(filepath.Join(p.Folder, recordFile), recordSlots*intentlog.HeadBytes)
 	if err != nil {
 		return fmt.Errorf("write the copy's record: %w", err)
 	}
-	if _, err = d.WriteAt(marks.EncodeHead(recordFormat, next), int64(next.Serial%recordSlots)*marks.HeadBytes); err == nil {
+	if _, err = d.WriteAt(intentlog.EncodeHead(recordFormat, next), int64(next.Serial%recordSlots)*intentlog.HeadBytes); err == nil {
 		err = d.Sync()
 	}
 	if err = errors.Join(err, d.Close()); err != nil {

@@ -9,7 +9,7 @@ import (
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/claim"
 	"holdfast/xen/disk/device"
-	"holdfast/xen/disk/marks"
+	"holdfast/xen/disk/intentlog"
 	"holdfast/xen/vm/recovery"
 )
 
@@ -32,7 +32,7 @@ func (v *Volume) release(gen model.Gen, baseline *disk.Baseline) *Released {
 			o.env.Failed("close the copy", closeErr)
 		}
 		o.env.Failed("remove a staged backup", disk.RemoveStages(o.place, ""))
-		o.env.Failed("release the disks", r.release(o.place, o.env.Name, self, func(head *marks.Head) error {
+		o.env.Failed("release the disks", r.release(o.place, o.env.Name, self, func(head *intentlog.Head) error {
 			defer o.closeJournal()
 			switch {
 			case closeErr != nil:
@@ -51,7 +51,7 @@ func (v *Volume) release(gen model.Gen, baseline *disk.Baseline) *Released {
 
 // settleClosed writes the pending checkpoint, if any, to the closed copy with the given header. The baseline has to show that the disks
 // were not changed from dom0, because the checkpoint would overwrite newer data.
-func (o *opener) settleClosed(g *geometry, head *marks.Head, want marks.Head, baseline *disk.Baseline) error {
+func (o *opener) settleClosed(g *geometry, head *intentlog.Head, want intentlog.Head, baseline *disk.Baseline) error {
 	if pending, err := o.held.Pending(head.Made); err != nil || !pending {
 		return err
 	}
@@ -77,7 +77,7 @@ func (o *opener) settleClosed(g *geometry, head *marks.Head, want marks.Head, ba
 }
 
 // checkComplete returns what the disks of an orphan lack, or nil. They cannot be completed: only the VM's definition said where they are.
-func checkComplete(place disk.Place, head *marks.Head) error {
+func checkComplete(place disk.Place, head *intentlog.Head) error {
 	if disk.Restoring(place) {
 		return errRestoring
 	}
@@ -88,7 +88,7 @@ func checkComplete(place disk.Place, head *marks.Head) error {
 }
 
 // release is releaseCopy. It records the outcome, and tells operators of a failure (R10).
-func (r *Released) release(place disk.Place, vm, self string, complete func(*marks.Head) error) error {
+func (r *Released) release(place disk.Place, vm, self string, complete func(*intentlog.Head) error) error {
 	folder := place.Released()
 	if r.err = releaseCopy(place, r.vm, r.gen, complete); exists(folder) {
 		r.folder = folder
@@ -106,7 +106,7 @@ func (r *Released) releaseIfOrphan(place disk.Place, name, self string) error {
 	unlocked.Devices = readOnlyOpener{devicesOf(place)}
 	head, err := unlocked.Found()
 	switch {
-	case errors.Is(err, marks.ErrNone): // the copy is being made, and does not say yet whose it is
+	case errors.Is(err, intentlog.ErrNone): // the copy is being made, and does not say yet whose it is
 		return nil
 	case err != nil:
 		return err
@@ -123,7 +123,7 @@ func (r *Released) releaseIfOrphan(place disk.Place, name, self string) error {
 		}
 	}
 	// This reads the files again, and tells operators if they cannot be read.
-	return r.release(place, name, self, func(head *marks.Head) error { return checkComplete(place, head) })
+	return r.release(place, name, self, func(head *intentlog.Head) error { return checkComplete(place, head) })
 }
 
 // readOnlyOpener opens files without locking them.
@@ -147,7 +147,7 @@ func (r *Released) handBack() {
 
 // releaseCopy is disk.Release for a copy that may be a recovery copy, whose header does not tell it from that of a later VM with its
 // number. If complete fails, the folder is set aside with all its files (R11). If that fails too, the next VM of the name does it.
-func releaseCopy(place disk.Place, vm model.VMID, gen model.Gen, complete func(*marks.Head) error) error {
+func releaseCopy(place disk.Place, vm model.VMID, gen model.Gen, complete func(*intentlog.Head) error) error {
 	if err := place.CheckMounted(); err != nil { // or a copy that is out of reach would count as released
 		return err
 	}

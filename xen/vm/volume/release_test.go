@@ -112,7 +112,7 @@ func TestReleaseKeepsAWriteThatIsLaterThanTheJournal(t *testing.T) {
 	c := v.perform(model.Effect{Kind: model.EffectOpen, ID: 1})
 	require.NotNil(t, c)
 	intended := make(chan error, 1)
-	c.Marks().Intend(0, 0, func(err error) { intended <- err })
+	c.IntentLog().Intend(0, 0, func(err error) { intended <- err })
 	require.NoError(t, <-intended)
 	require.NoError(t, c.Write(0, block(7), true))
 	v.do(func() { v.holdWrite(1, 0, block(1)) })

@@ -15,8 +15,8 @@ import (
 	"holdfast/xen/core/events"
 	"holdfast/xen/core/node"
 	"holdfast/xen/disk"
+	"holdfast/xen/disk/intentlog"
 	"holdfast/xen/disk/layout"
-	"holdfast/xen/disk/marks"
 )
 
 // A restore is a keep-copy whose change Holdfast makes itself:
@@ -145,7 +145,7 @@ func (o *opener) restore(ctx context.Context, permit mirror.Permit, id string, p
 }
 
 // openRestored opens the copy, but never half of a backup.
-func (o *opener) openRestored(want marks.Head) (*disk.Copy, error) {
+func (o *opener) openRestored(want intentlog.Head) (*disk.Copy, error) {
 	if !disk.Restoring(o.place) {
 		return disk.Open(o.place, want)
 	}

@@ -65,7 +65,7 @@ func (t *Tracker) add(extents model.Bitmap) {
 func (t *Tracker) Intent() *Intent {
 	var marked model.Bitmap
 	if t.open != nil {
-		marked = t.open.Marks().State().Marked // an extent that is not among these any more was added before it left
+		marked = t.open.IntentLog().State().Marked // an extent that is not among these any more was added before it left
 	}
 	var intent *Intent
 	if err := t.v.node.Do(func() {

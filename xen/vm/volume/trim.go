@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"holdfast/engine/model"
-	"holdfast/xen/disk/marks"
+	"holdfast/xen/disk/intentlog"
 )
 
 const (
@@ -29,10 +29,10 @@ func (v *Volume) trim(flags model.Flags) bool {
 	n := v.node
 	ended, cancel := context.WithTimeout(n.Context(), trimPatience)
 	defer cancel()
-	var log *marks.Marks
+	var log *intentlog.Log
 	_ = n.Do(func() { // or the daemon ends
 		if open := v.copy.open; open != nil && v.env.Config().InSync.Len() > 1 && open.Marked().Len() > 0 {
-			log = open.Marks()
+			log = open.IntentLog()
 			n.Step(&model.Event{Kind: model.EventTrimIntent, VM: v.env.ID, Flags: flags})
 		}
 	})

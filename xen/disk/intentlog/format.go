@@ -1,4 +1,4 @@
-package marks
+package intentlog
 
 import (
 	"bytes"
@@ -214,7 +214,7 @@ func nextRecord(b []byte, serial uint64) (k kind, body []byte, size int) {
 }
 
 // begin goes on in the other area, with everything that is known. Until that is durable the present one counts.
-func (m *Marks) begin(serial uint64) error {
+func (m *Log) begin(serial uint64) error {
 	area := int(serial % 2)
 	m.mu.Lock()
 	body := m.state.encode()
@@ -232,7 +232,7 @@ func (m *Marks) begin(serial uint64) error {
 }
 
 // read finds the area in use and follows its records.
-func (m *Marks) read() error {
+func (m *Log) read() error {
 	var newest []byte
 	for area := range 2 {
 		b := make([]byte, m.head.areaBytes())

@@ -1,4 +1,4 @@
-package marks
+package intentlog
 
 import (
 	"google.golang.org/protobuf/encoding/protowire"

@@ -1,4 +1,4 @@
-package marks
+package intentlog
 
 import (
 	"testing"

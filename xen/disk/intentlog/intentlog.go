@@ -1,4 +1,4 @@
-// Package marks keeps beside a copy of a disk what has to survive a loss of power. The write intent is which extents
+// Package intentlog keeps beside a copy of a disk what has to survive a loss of power. The write intent is which extents
 // may differ from the other copy. The change record is which ones a copy at another place may lack. It is also how
 // often the copy promised that something is durable.
 //
@@ -8,7 +8,7 @@
 //
 // Each change is a record behind the others. When an area is full, the other one begins with a new summary. Jobs are done in the order in which they
 // come; those that wait for durability share a sync.
-package marks
+package intentlog
 
 import (
 	"errors"
@@ -39,8 +39,8 @@ type State struct {
 	Opening uint64
 }
 
-// Marks is the open log of one copy. Its methods may be called from several goroutines.
-type Marks struct {
+// Log is the open log of one copy. Its methods may be called from several goroutines.
+type Log struct {
 	d    device.Device
 	head Head
 
@@ -73,7 +73,7 @@ type job struct {
 }
 
 // Create begins the log of a new copy, all of which differs from any other. Until it returns there is no copy.
-func Create(d device.Device, head Head) (*Marks, error) {
+func Create(d device.Device, head Head) (*Log, error) {
 	s := State{Marked: model.NewBitmap(int(head.Extents)), Changed: model.NewBitmap(int(head.Extents))}
 	s.Marked.Fill(int(head.Extents))
 	return create(d, head, s)
@@ -81,7 +81,7 @@ func Create(d device.Device, head Head) (*Marks, error) {
 
 // Grow begins the log of a copy that has got more extents, with what was known of it. The new ones are as good as equal
 // on all copies.
-func Grow(d device.Device, head Head, known State) (*Marks, error) {
+func Grow(d device.Device, head Head, known State) (*Log, error) {
 	for _, set := range []*model.Bitmap{&known.Marked, &known.Changed, &known.Blind} {
 		more := model.NewBitmap(int(head.Extents))
 		copy(more, *set)
@@ -90,8 +90,8 @@ func Grow(d device.Device, head Head, known State) (*Marks, error) {
 	return create(d, head, known)
 }
 
-func create(d device.Device, head Head, known State) (*Marks, error) {
-	m := &Marks{d: d, head: head, state: known}
+func create(d device.Device, head Head, known State) (*Log, error) {
+	m := &Log{d: d, head: head, state: known}
 	if d.Size() < head.Bytes() {
 		return nil, fmt.Errorf("the copy's write-intent log: %w: %d bytes of %d", device.ErrSize, d.Size(), head.Bytes())
 	}
@@ -119,8 +119,8 @@ func create(d device.Device, head Head, known State) (*Marks, error) {
 
 // Open reads the log of a copy, and writes nothing before it is asked to. What it read may be in the kernel's memory alone, after a sync that failed:
 // with the first record everything is written anew. ErrNone: there is none.
-func Open(d device.Device) (*Marks, error) {
-	m := &Marks{d: d}
+func Open(d device.Device) (*Log, error) {
+	m := &Log{d: d}
 	var err error
 	if m.head, err = ReadHead(d); err != nil {
 		return nil, err
@@ -137,10 +137,10 @@ func Open(d device.Device) (*Marks, error) {
 }
 
 // Head returns what the copy is.
-func (m *Marks) Head() Head { return m.head }
+func (m *Log) Head() Head { return m.head }
 
 // State returns what is known now. The sets are copies.
-func (m *Marks) State() State {
+func (m *Log) State() State {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s := m.state
@@ -149,49 +149,49 @@ func (m *Marks) State() State {
 }
 
 // Promises returns how many records were called durable.
-func (m *Marks) Promises() uint64 {
+func (m *Log) Promises() uint64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.durable
 }
 
 // Intend records that the extents from first to last are about to be written. then is called when that is durable, or failed.
-func (m *Marks) Intend(first, last uint32, then func(error)) {
+func (m *Log) Intend(first, last uint32, then func(error)) {
 	m.add(job{kind: intent, body: appendRange(nil, first, last), then: then})
 }
 
 // IntendAll does so for a set of extents.
-func (m *Marks) IntendAll(set model.Bitmap, then func(error)) {
+func (m *Log) IntendAll(set model.Bitmap, then func(error)) {
 	m.add(job{kind: intent, body: appendSet(nil, set), then: then})
 }
 
 // Forget takes extents out of the write intent, as recorded by what came before, and puts them into the change record.
 // before makes durable what has to be so by then.
-func (m *Marks) Forget(set model.Bitmap, before func() error) {
+func (m *Log) Forget(set model.Bitmap, before func() error) {
 	m.add(job{kind: forget, body: appendSet(nil, set), before: before})
 }
 
 // Settle returns when all that was asked for is recorded durably, or has failed.
-func (m *Marks) Settle() {
+func (m *Log) Settle() {
 	_ = m.wait(job{kind: forget, body: appendSet(nil, nil), bystander: true})
 }
 
 // Change puts an extent into the change record. then is called when that is durable.
-func (m *Marks) Change(extent uint32, then func(error)) {
+func (m *Log) Change(extent uint32, then func(error)) {
 	m.add(job{kind: change, body: appendRange(nil, extent, extent), then: then})
 }
 
 // Unchange takes extents out of the change record.
-func (m *Marks) Unchange(set model.Bitmap) { m.add(job{kind: unchange, body: appendSet(nil, set)}) }
+func (m *Log) Unchange(set model.Bitmap) { m.add(job{kind: unchange, body: appendSet(nil, set)}) }
 
 // Lose records that the copy lacks what it had promised, Trust that the pool counts on it again.
-func (m *Marks) Lose() { m.add(job{kind: lose}) }
-func (m *Marks) Trust() { // durably: else a person might have to say so again
+func (m *Log) Lose() { m.add(job{kind: lose}) }
+func (m *Log) Trust() { // durably: else a person might have to say so again
 	m.add(job{kind: trust, then: func(error) {}, bystander: true})
 }
 
 // NewOpening draws another State.Opening, and returns it. It must come before the first record, with which it becomes durable.
-func (m *Marks) NewOpening() uint64 {
+func (m *Log) NewOpening() uint64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.state.Opening = rand.Uint64() | 1<<63
@@ -201,12 +201,12 @@ func (m *Marks) NewOpening() uint64 {
 
 // Begin records that the copy is in use. Rest records that it is not, and that what belongs to it is complete but for the extents
 // in blind.
-func (m *Marks) Begin() error { return m.wait(job{kind: inUse}) }
-func (m *Marks) Rest(blind model.Bitmap) error {
+func (m *Log) Begin() error { return m.wait(job{kind: inUse}) }
+func (m *Log) Rest(blind model.Bitmap) error {
 	return m.wait(job{kind: clean, body: appendSet(nil, blind)})
 }
 
-func (m *Marks) wait(j job) error {
+func (m *Log) wait(j job) error {
 	failure := make(chan error, 1)
 	j.then = func(err error) { failure <- err }
 	m.add(j)
@@ -216,7 +216,7 @@ func (m *Marks) wait(j job) error {
 // errClosed is told to whoever comes too late.
 var errClosed = errors.New("the copy is closed")
 
-func (m *Marks) add(j job) {
+func (m *Log) add(j job) {
 	m.mu.Lock()
 	if !m.ended {
 		m.queue = append(m.queue, j)
@@ -230,16 +230,16 @@ func (m *Marks) add(j job) {
 	}
 }
 
-func (m *Marks) start() {
+func (m *Log) start() {
 	m.more, m.done = sync.NewCond(&m.mu), make(chan struct{})
 	go m.work()
 }
 
 // Close ends the log when everything is done that was asked for.
-func (m *Marks) Close() error { return errors.Join(m.Detach(), m.d.Close()) }
+func (m *Log) Close() error { return errors.Join(m.Detach(), m.d.Close()) }
 
 // Detach does so too, and leaves the device open.
-func (m *Marks) Detach() error {
+func (m *Log) Detach() error {
 	m.mu.Lock()
 	m.ended = true
 	m.more.Signal()
@@ -249,7 +249,7 @@ func (m *Marks) Detach() error {
 }
 
 // work does the jobs, all that wait at once.
-func (m *Marks) work() {
+func (m *Log) work() {
 	defer close(m.done)
 	var jobs []job
 	for {
@@ -274,7 +274,7 @@ func (m *Marks) work() {
 
 // do writes records and makes them durable if somebody waits. After an error it is not known what the device has. So the next records begin another area,
 // with everything: a disk that works again takes them.
-func (m *Marks) do(jobs []job) error {
+func (m *Log) do(jobs []job) error {
 	err := m.write(jobs)
 	if err != nil {
 		m.at = m.head.areaBytes()
@@ -287,7 +287,7 @@ func (m *Marks) do(jobs []job) error {
 	return nil
 }
 
-func (m *Marks) write(jobs []job) error {
+func (m *Log) write(jobs []job) error {
 	b, awaited := m.buffer[:0], false
 	for i := range jobs {
 		j := &jobs[i]
@@ -323,7 +323,7 @@ func (m *Marks) write(jobs []job) error {
 }
 
 // noteDurable notes that all records so far are durable.
-func (m *Marks) noteDurable() {
+func (m *Log) noteDurable() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.durable = m.state.Promises
