@@ -75,7 +75,7 @@ func (p *place) blank(gen model.Gen) {
 	p.dropJournal()
 	p.recovery.blank(p.w)
 	p.disk, p.record = disk.New(diskSectors+1), nil
-	p.promises, p.lost, p.liar, p.restored = promises{}, false, false, false
+	p.durabilityCounter, p.lost, p.liar, p.restored = durabilityCounter{}, false, false, false
 	p.lied.Reset()
 	p.marked.Fill(diskExtents)
 	p.made = gen

@@ -10,14 +10,14 @@ import (
 
 // savedCopy is what an image of a host has of one VM: all that would survive a loss of power which kept the caches.
 type savedCopy struct {
-	disk     disk.Disk
-	marked   model.Bitmap
-	made     model.Gen
-	record   *model.CopyRecord
-	journal  []heldWrite
-	promises uint64
-	lost     bool
-	recovery recovery
+	disk            disk.Disk
+	marked          model.Bitmap
+	made            model.Gen
+	record          *model.CopyRecord
+	journal         []heldWrite
+	durabilityCount uint64
+	lost            bool
+	recovery        recovery
 }
 
 // saveCopies remembers the member's copies as they are now.
@@ -27,7 +27,7 @@ func (m *member) saveCopies() {
 		if p == nil || p.vm.shared != nil {
 			continue
 		}
-		s := &savedCopy{marked: p.marked.Clone(), made: p.made, record: p.record, journal: shareWrites(p.journal), promises: p.promises.known, lost: p.lost}
+		s := &savedCopy{marked: p.marked.Clone(), made: p.made, record: p.record, journal: shareWrites(p.journal), durabilityCount: p.durabilityCounter.known, lost: p.lost}
 		s.disk.CopyFrom(p.disk)
 		s.disk.Flush()
 		s.recovery.copyFrom(&p.recovery)
@@ -77,7 +77,7 @@ func (p *place) restore(s *savedCopy) {
 	p.disk.CopyFrom(&s.disk)
 	p.marked, p.made, p.journal, p.lost = s.marked.Clone(), s.made, shareWrites(s.journal), s.lost
 	p.record = s.record
-	p.promises = promises{newest: s.promises, known: s.promises}
+	p.durabilityCounter = durabilityCounter{newest: s.durabilityCount, known: s.durabilityCount}
 	p.recovery.copyFrom(&s.recovery)
 	p.restored = len(p.w.monitor.vms[p.vm.id].starts) > 0
 }

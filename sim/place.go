@@ -24,10 +24,10 @@ type place struct {
 	wanted  model.Gen         // the one for which the daemon opens it
 	journal []heldWrite       // sealed durably, not yet on the disk
 
-	promises promises
-	lied     model.Bitmap // recorded in marked while the disk lied about flushes
-	lost     bool         // the copy lacks what it had promised, until the pool counts on it again
-	liar     bool         // found out, and not seen to by anybody since
+	durabilityCounter durabilityCounter
+	lied              model.Bitmap // recorded in marked while the disk lied about flushes
+	lost              bool         // the copy lacks what it had promised, until the pool counts on it again
+	liar              bool         // found out, and not seen to by anybody since
 
 	// Operations under way. A new ops life ends them all, except for openings.
 	opsIncarnation uint64
@@ -221,7 +221,7 @@ func (p *place) powerLoss(loss disk.Loss) {
 	}
 	p.applyPart()
 	p.endOperations()
-	p.disk.PowerLoss(p.w.rDisk, p.losePromises(loss))
+	p.disk.PowerLoss(p.w.rDisk, p.loseDurabilityCounter(loss))
 }
 
 // endOperations ends the disk operations that are under way; they do not happen any more.

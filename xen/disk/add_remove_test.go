@@ -25,7 +25,7 @@ func shaped(t *testing.T, folder string, disks ...Disk) (Place, intentlog.Head) 
 	require.NoError(t, err)
 	head := intentlog.Head{Pool: "plant", Name: "db", VM: 1, Size: layout.Size(parts), ExtentSectors: smallExtent / Sector, Disks: l.Sizes}
 	head.Extents = uint32((head.Size + smallExtent - 1) / smallExtent)
-	return Place{Folder: filepath.Join(folder, "db"), Promises: filepath.Join(folder, "promises"), Disks: disks, Parts: parts}, head
+	return Place{Folder: filepath.Join(folder, "db"), CounterFile: filepath.Join(folder, "promises"), Disks: disks, Parts: parts}, head
 }
 
 // One change removes a disk, and adds a blank one and one with data. Nothing of the removed disk makes the copy look damaged.
@@ -41,9 +41,9 @@ func TestDisksAreAddedAndRemoved(t *testing.T) {
 	require.NoError(t, c.holes.set(map[int64]hole{smallExtent/sums.Block + 1: {Sum: untold}}))
 	c.Forget(c.IntentLog().State().Marked)
 	require.NoError(t, c.Close())
-	promised := readPromises(place.Promises)
+	promised := readDurabilityCounter(place.CounterFile)
 	promised.Samples = []sample{{Sector: second, Former: sums.Of(make([]byte, Sector))}}
-	require.NoError(t, writeDurably(place.devices(), place.Promises, promised))
+	require.NoError(t, writeDurably(place.devices(), place.CounterFile, promised))
 	baseline, err := TakeBaseline(place, head, filepath.Join(folder, "baseline"), 7, false)
 	require.NoError(t, err)
 

@@ -96,7 +96,7 @@ func TakeBaseline(p Place, want intentlog.Head, path string, gen model.Gen, watc
 	if head.Pool != want.Pool || head.VM != want.VM {
 		return nil, ErrOther
 	}
-	s := storedBaseline{Pool: head.Pool, VM: head.VM, Made: head.Made, Gen: gen, Records: state.Promises, Unverified: !watched}
+	s := storedBaseline{Pool: head.Pool, VM: head.VM, Made: head.Made, Gen: gen, Records: state.DurabilityCount, Unverified: !watched}
 	s.describe(p.oldest(len(head.Sizes())))
 	b := newBaseline(path, s)
 	return b, b.save(p)
@@ -217,7 +217,7 @@ func (b *Baseline) check(ctx context.Context, p Place) error {
 		return ErrObsolete // Open finds out what was lost
 	case err != nil:
 		return err
-	case head.Pool != b.Pool || head.VM != b.VM || head.Made != b.Made || state.Promises != b.stored.Records && !b.stored.Read:
+	case head.Pool != b.Pool || head.VM != b.VM || head.Made != b.Made || state.DurabilityCount != b.stored.Records && !b.stored.Read:
 		return ErrObsolete
 	case b.stored.Changed:
 		b.current = true
@@ -234,7 +234,7 @@ func (b *Baseline) check(ctx context.Context, p Place) error {
 		}
 		changed = changed || weigh(p.stamps(), now) == written
 	}
-	b.current, b.intentLog, b.stored.Records, b.stored.Log = true, log, state.Promises, log.Inode
+	b.current, b.intentLog, b.stored.Records, b.stored.Log = true, log, state.DurabilityCount, log.Inode
 	b.store(p, now, changed)
 	return nil
 }

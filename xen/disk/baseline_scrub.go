@@ -113,7 +113,7 @@ func (b *Baseline) visit(p Place, openDisk func(string) (device.Device, error), 
 	c := newCopy(p, head)
 	c.data, c.closedAs = join(p.Parts, disks), &state
 	defer func() { err = errors.Join(err, c.Abandon()) }()
-	if k := p.promised(head.Made); state.Lost || k.Count > state.Promises || undone(c.data, k.Samples) {
+	if k := p.promised(head.Made); state.Lost || k.Count > state.DurabilityCount || undone(c.data, k.Samples) {
 		return errLostData // a repair would hide that from the next opening
 	}
 	if b.visited == nil {

@@ -97,7 +97,7 @@ func newThinCopy(t *testing.T) *thinCopy {
 	c := &thinCopy{t: t, Opener: device.System, image: filepath.Join(folder, "image")}
 	require.NoError(t, errors.Join(os.WriteFile(c.image, nil, 0o600), os.Truncate(c.image, thinSize)))
 	c.place = Place{
-		Folder: filepath.Join(folder, "db"), Promises: filepath.Join(folder, "promises"), Recent: filepath.Join(folder, "db.checksums"),
+		Folder: filepath.Join(folder, "db"), CounterFile: filepath.Join(folder, "promises"), Recent: filepath.Join(folder, "db.checksums"),
 		Devices: c, Disks: []Disk{{Path: c.image, Size: thinSize}}, Parts: []layout.Part{{Size: thinSize, Room: thinSize}},
 	}
 	c.reopen()

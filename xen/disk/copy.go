@@ -52,8 +52,8 @@ type Copy struct {
 	closedAs         *intentlog.State // in place of marks, during a visit to a closed copy
 	cleared          atomic.Uint64    // rises after blocks have changed without getting a checksum, and before they are released
 
-	promises promises
-	flusher  flusher
+	durabilityCounter durabilityCounter
+	flusher           flusher
 
 	holes holes
 	busy  busy

@@ -174,7 +174,7 @@ func (m *machine) grow(sectors int, prepared bool) {
 func newMachine(t require.TestingT, folder string, seed uint64) *machine {
 	m := &machine{t: t, head: testHead(), shelf: devicetest.New(seed), marked: model.NewBitmap(testExtents), works: -1}
 	m.shelf.Fault = m.fails
-	m.place = Place{Folder: filepath.Join(folder, "copy"), Promises: filepath.Join(folder, "promises"), Devices: m.shelf,
+	m.place = Place{Folder: filepath.Join(folder, "copy"), CounterFile: filepath.Join(folder, "promises"), Devices: m.shelf,
 		Disks: []Disk{{File: "data", Size: testSize}}}
 	m.now, m.may = make([]uint64, testSize/Sector), make([][]uint64, testSize/Sector)
 	for i := range m.may {
@@ -560,7 +560,7 @@ func TestReleaseIsFinished(t *testing.T) {
 		require.NoError(t, m.copy.Close())
 		data, err := os.ReadFile(filepath.Join(m.place.Folder, "data"))
 		require.NoError(t, err)
-		require.NoError(t, os.Remove(m.place.Promises))
+		require.NoError(t, os.Remove(m.place.CounterFile))
 		for _, name := range besideDisks[:removed] {
 			require.NoError(t, os.RemoveAll(filepath.Join(m.place.Folder, name)))
 		}

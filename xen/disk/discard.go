@@ -49,7 +49,7 @@ func (c *Copy) discardBlocks(at, size int64) error {
 	}
 	defer c.cleared.Add(1)
 	since, found := c.flusher.mark(), c.holes.within(s)
-	if c.promises.samples.withdrawRange(at/Sector, size/Sector) {
+	if c.durabilityCounter.samples.withdrawRange(at/Sector, size/Sector) {
 		if err := c.storeWithdrawal(); err != nil {
 			return err
 		}

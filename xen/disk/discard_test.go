@@ -31,7 +31,7 @@ func openFileCopy(t *testing.T, thin bool) (*Copy, string) { return openFileCopy
 func openFileCopyOn(t *testing.T, devices device.Opener, thin bool) (*Copy, string) {
 	folder := t.TempDir()
 	p := Place{
-		Folder: filepath.Join(folder, "db"), Promises: filepath.Join(folder, "promises"), Devices: devices,
+		Folder: filepath.Join(folder, "db"), CounterFile: filepath.Join(folder, "promises"), Devices: devices,
 		Disks: []Disk{{File: "data", Size: fileSize}}, Parts: []layout.Part{{Size: fileSize, Room: 16 * fileExtent}},
 	}
 	path := filepath.Join(p.Folder, "data")
@@ -97,12 +97,12 @@ func TestDiscardFreesSpace(t *testing.T) {
 // TestDiscardBlamesNoDisk: a discard brings back the zeros that a sampled write replaced. That is no lost write.
 func TestDiscardBlamesNoDisk(t *testing.T) {
 	folder := t.TempDir()
-	p := Place{Folder: filepath.Join(folder, "db"), Promises: filepath.Join(folder, "promises"), Disks: []Disk{{File: "data", Size: fileSize}}}
+	p := Place{Folder: filepath.Join(folder, "db"), CounterFile: filepath.Join(folder, "promises"), Disks: []Disk{{File: "data", Size: fileSize}}}
 	c, err := Open(p, fileHead())
 	require.NoError(t, err)
 	require.NoError(t, c.Write(0, bytes.Repeat([]byte{7}, fileExtent), true))
 	require.NoError(t, c.Remember())
-	require.NotEmpty(t, readPromises(p.Promises).Samples)
+	require.NotEmpty(t, readDurabilityCounter(p.CounterFile).Samples)
 	require.NoError(t, c.Discard(0, fileExtent/Sector, true))
 	require.NoError(t, c.Abandon())
 	c, err = Open(p, fileHead())

@@ -78,7 +78,7 @@ func (c *Copy) syncDisk(disk int, mark uint64, onlyWritten bool) error {
 				return p != nil && p.Disk == disk
 			}
 		}
-		err := c.promises.samples.flush(sync, onDisk)
+		err := c.durabilityCounter.samples.flush(sync, onDisk)
 		if err != nil {
 			c.syncFailed(disk, err)
 		}

@@ -50,8 +50,8 @@ type Place struct {
 	// Supersedes is the latest generation whose copy may be taken over although the wanted one is of an earlier generation, as a recovery
 	// copy is. Its data stays, and all of it counts as different from the other one.
 	Supersedes model.Gen
-	// Promises is a file on another device than the copy, if there is one, that remembers what the copy promised.
-	Promises string
+	// CounterFile is a file on another device than the copy, if there is one, that remembers what the copy promised.
+	CounterFile string
 	// Mounted is a file on another device, too, that remembers whether the copies have a file system of their own; empty: nobody asks.
 	Mounted string
 	// Recent is a file in memory in which the newest checksums outlast a crash of the program; empty: they do not. Boot tells one boot of
@@ -352,7 +352,7 @@ func Erase(p Place, gen model.Gen) error {
 		return err
 	}
 	removeRecent(p.Recent)
-	return errors.Join(p.devices().Erase(p.Folder), p.devices().Remove(p.Promises))
+	return errors.Join(p.devices().Erase(p.Folder), p.devices().Remove(p.CounterFile))
 }
 
 // besideDisks are the files that go when the disks are left, in this order. As long as the last one is there, an interrupted Release can be done again.
@@ -371,7 +371,7 @@ func Release(p Place, gen model.Gen) error {
 		return err
 	}
 	removeRecent(p.Recent)
-	err = p.devices().Remove(p.Promises)
+	err = p.devices().Remove(p.CounterFile)
 	for _, name := range besideDisks {
 		err = errors.Join(err, p.devices().Remove(filepath.Join(p.Folder, name)))
 	}
@@ -388,7 +388,7 @@ func (p Place) finishRelease() error {
 		_, err := os.Lstat(filepath.Join(p.Folder, d.File))
 		return d.Path == "" && err == nil
 	})
-	if k := readPromises(p.Promises); !left || k.Made != 0 || k.Count != 0 {
+	if k := readDurabilityCounter(p.CounterFile); !left || k.Made != 0 || k.Count != 0 {
 		return nil
 	}
 	return errors.Join(p.setAside(), os.MkdirAll(p.Folder, 0o700))

@@ -177,7 +177,7 @@ func (p Place) ReplayChecksums() {
 	}
 	defer r.unmap()
 	voided := unreliableExtents(&state)
-	lostRecords := p.promised(head.Made).Count > state.Promises // another one could hide that from the next opening
+	lostRecords := p.promised(head.Made).Count > state.DurabilityCount // another one could hide that from the next opening
 	key := r.header.key.Load()
 	fits := key == p.recentKey(recentFormat, entries, &head, state.Opening) || key == p.recentKey(releasedRecentFormat, entries, &head, state.Opening)
 	if !fits || voided.Len() == 0 || lostRecords {

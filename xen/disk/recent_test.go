@@ -14,7 +14,7 @@ import (
 // useRecent reopens the copy with a ring.
 func (m *machine) useRecent() {
 	m.close()
-	m.place.Recent = m.place.Promises + ".checksums"
+	m.place.Recent = m.place.CounterFile + ".checksums"
 	m.open()
 }
 

@@ -16,7 +16,7 @@ import (
 func onVolume(t require.TestingT, folder string) Place {
 	volume := filepath.Join(folder, "volume")
 	require.NoError(t, os.WriteFile(volume, make([]byte, testSize), 0o600))
-	return Place{Folder: filepath.Join(folder, "copy"), Promises: filepath.Join(folder, "promises"), Disks: []Disk{{Path: volume, Size: testSize}}}
+	return Place{Folder: filepath.Join(folder, "copy"), CounterFile: filepath.Join(folder, "promises"), Disks: []Disk{{Path: volume, Size: testSize}}}
 }
 
 // A volume that lost a flushed write is found out, although all records beside it are whole.

@@ -33,7 +33,7 @@ func broughtCopy(t *testing.T) *machine {
 
 // baseline returns the checked baseline of the closed copy.
 func (m *machine) baseline() *Baseline {
-	b, err := TakeBaseline(m.place, m.head, m.place.Promises+".baseline", 1, true)
+	b, err := TakeBaseline(m.place, m.head, m.place.CounterFile+".baseline", 1, true)
 	require.NoError(m.t, err)
 	require.NoError(m.t, b.Poll(context.Background(), m.place))
 	return b

@@ -170,7 +170,7 @@ const (
 const (
 	fieldMarked protowire.Number = iota + 1
 	fieldChanged
-	fieldPromises
+	fieldDurabilityCount
 	fieldLost
 	fieldClean
 	fieldBlind
@@ -265,7 +265,7 @@ func (s *State) apply(k kind, body []byte, extents int) (ok bool) {
 	if k == summary {
 		return s.decode(body, extents)
 	}
-	s.Promises++
+	s.DurabilityCount++
 	switch k {
 	case intent:
 		return each(body, extents, s.Marked.Set)
@@ -299,7 +299,7 @@ func (s *State) encode() []byte {
 		return protowire.AppendVarint(protowire.AppendTag(b, field, protowire.VarintType), v)
 	}
 	b := put(put(nil, fieldMarked, s.Marked), fieldChanged, s.Changed)
-	b = number(b, fieldPromises, s.Promises)
+	b = number(b, fieldDurabilityCount, s.DurabilityCount)
 	b = number(b, fieldLost, protowire.EncodeBool(s.Lost))
 	b = number(b, fieldClean, protowire.EncodeBool(s.Clean))
 	b = number(b, fieldRecorded, 1)
@@ -328,8 +328,8 @@ func (s *State) decode(b []byte, extents int) bool {
 			}
 			b = b[n:]
 			switch field {
-			case fieldPromises:
-				s.Promises = v
+			case fieldDurabilityCount:
+				s.DurabilityCount = v
 			case fieldLost:
 				s.Lost = v != 0
 			case fieldClean:

@@ -25,8 +25,8 @@ import (
 type State struct {
 	// Marked are the extents that may differ from the other copy, Changed those that a copy at another place may lack.
 	Marked, Changed model.Bitmap
-	// Promises is how many records were called durable.
-	Promises uint64
+	// DurabilityCount is how many records were called durable.
+	DurabilityCount uint64
 	// Lost says that the copy was found to lack what it had promised, and that the pool does not count on it again yet.
 	Lost bool
 	// Clean says that the copy was closed and has not been opened since: what belongs to it is as complete as the copy. Blind are the extents of
@@ -148,8 +148,8 @@ func (m *Log) State() State {
 	return s
 }
 
-// Promises returns how many records were called durable.
-func (m *Log) Promises() uint64 {
+// DurabilityCount returns how many records were called durable.
+func (m *Log) DurabilityCount() uint64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.durable
@@ -326,5 +326,5 @@ func (m *Log) write(jobs []job) error {
 func (m *Log) noteDurable() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.durable = m.state.Promises
+	m.durable = m.state.DurabilityCount
 }

@@ -102,7 +102,7 @@ func (s *Store) Purge(ctx context.Context, permit mirror.Permit, vm string) erro
 	for _, path := range s.savedVersions(vm) {
 		err = errors.Join(err, s.claims.AccessBelow(filepath.Dir(path)).Remove(path))
 	}
-	return errors.Join(err, devicesOf(place).Remove(place.Promises), devicesOf(place).Remove(s.baselinePath(vm)))
+	return errors.Join(err, devicesOf(place).Remove(place.CounterFile), devicesOf(place).Remove(s.baselinePath(vm)))
 }
 
 // beginRestore commits the copy to a staged backup. Whoever opens the copy afterwards completes that, with continueRestore.

@@ -110,7 +110,7 @@ func (o *opener) inspect(r *role) (f finding, err error) {
 	if f.stored != nil && slices.Contains(r.namesakes, f.stored.VM) {
 		return f, errNamesake
 	}
-	f.known = exists(o.place.Promises)
+	f.known = exists(o.place.CounterFile)
 	hasFile := o.hasDiskFile(r)
 	first, _ := o.claims.Get(claim.Key{Owner: o.owner, Disk: r.disks[0].file})
 	f.reserved = first.State == claim.Reserved

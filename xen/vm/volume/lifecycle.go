@@ -364,7 +364,7 @@ func moveAside(p disk.Place, to string) error {
 	if err := devicesOf(p).MoveAside(p.Folder, to); err != nil {
 		return err
 	}
-	return devicesOf(p).Remove(p.Promises)
+	return devicesOf(p).Remove(p.CounterFile)
 }
 
 // acceptChanges has the copy's checksums, write-intent log and checkpoint journal count no more.

@@ -239,7 +239,7 @@ func (g *offlineGuard) takeBaseline(gen model.Gen) {
 	c, self := v.env.Config(), v.node.Self()
 	g.run(func(_ context.Context, o *opener) (err error) {
 		// A new VM is in sync on its host alone, and has no copy until that is first opened.
-		counted := c.Off && c.InSync.Has(self) && (c.InSync.Len() > 1 || exists(o.place.Promises))
+		counted := c.Off && c.InSync.Has(self) && (c.InSync.Len() > 1 || exists(o.place.CounterFile))
 		// A baseline would keep the engine from opening a copy that was made anew, and so from finding out that it is blank.
 		if record, _ := readRecord(o.place); counted && record != nil && record.Partial && !disk.Restoring(o.place) {
 			if _, state, _ := o.place.ReadIntentLog(); !state.Unrecorded { // after a downgrade the record is out of date

@@ -128,12 +128,12 @@ func (s *Store) placeOf(owner claim.Owner) disk.Place {
 	folder := url.PathEscape(owner.Name)
 	p := disk.Place{
 		Folder: filepath.Join(s.cfg.Folder, folder), KeepAdded: true, Cache: s.checksums,
-		Promises: filepath.Join(s.cfg.State, "promises-"+folder), Mounted: filepath.Join(s.cfg.State, "copies-mounted"),
+		CounterFile: filepath.Join(s.cfg.State, "promises-"+folder), Mounted: filepath.Join(s.cfg.State, "copies-mounted"),
 	}
 	if s.cfg.Boot != "" && s.cfg.Sockets != "" {
 		p.Recent, p.Boot = filepath.Join(s.cfg.Sockets, folder+".checksums"), s.cfg.Boot
 	}
-	p.Devices = s.claims.Access(owner, p.Folder, p.Promises, p.Mounted, s.baselinePath(owner.Name))
+	p.Devices = s.claims.Access(owner, p.Folder, p.CounterFile, p.Mounted, s.baselinePath(owner.Name))
 	return p
 }
 

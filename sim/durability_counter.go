@@ -7,10 +7,10 @@ import (
 	"holdfast/sim/disk"
 )
 
-// promises counts how often a disk copy called something durable. The count is kept in two places: on the copy itself,
+// durabilityCounter counts how often a disk copy called something durable. The count is kept in two places: on the copy itself,
 // with each promise, and in the background on the host's system disk. A copy that later shows a lower count than the
 // system disk remembers has broken a promise. It lied about a flush, or somebody put an old disk back.
-type promises struct {
+type durabilityCounter struct {
 	newest  uint64
 	known   uint64 // on the system disk
 	writing uint64 // on its way there; 0: none
@@ -18,7 +18,7 @@ type promises struct {
 }
 
 // next counts a promise.
-func (c *promises) next(now model.Time, sync time.Duration) uint64 {
+func (c *durabilityCounter) next(now model.Time, sync time.Duration) uint64 {
 	c.settle(now, sync)
 	c.newest++
 	if c.writing == 0 {
@@ -28,7 +28,7 @@ func (c *promises) next(now model.Time, sync time.Duration) uint64 {
 }
 
 // settle brings known to what the system disk holds by now. One count at a time is on its way.
-func (c *promises) settle(now model.Time, sync time.Duration) {
+func (c *durabilityCounter) settle(now model.Time, sync time.Duration) {
 	if c.writing == 0 || now < c.done {
 		return
 	}
@@ -48,7 +48,7 @@ func (p *place) promise() {
 		return // storage that several hosts write to keeps its own word
 	}
 	var s [1]disk.Sector
-	s[0][0] = p.promises.next(p.w.now, p.m.syncTime())
+	s[0][0] = p.durabilityCounter.next(p.w.now, p.m.syncTime())
 	_ = p.disk.Write(stampSector, s[:], !p.health.IgnoreFlush) // within the disk
 }
 
@@ -63,10 +63,10 @@ func (p *place) flush() {
 // forced reports whether writes that are to be durable at once really are.
 func (p *place) forced() bool { return !p.health.IgnoreFlush }
 
-// losePromises is what a power loss does to promises that a lying disk made.
-func (p *place) losePromises(loss disk.Loss) disk.Loss {
-	p.promises.settle(p.w.now, p.m.syncTime())
-	p.promises.newest, p.promises.writing = p.promises.known, 0
+// loseDurabilityCounter is what a power loss does to promises that a lying disk made.
+func (p *place) loseDurabilityCounter(loss disk.Loss) disk.Loss {
+	p.durabilityCounter.settle(p.w.now, p.m.syncTime())
+	p.durabilityCounter.newest, p.durabilityCounter.writing = p.durabilityCounter.known, 0
 	if !p.health.IgnoreFlush {
 		return loss
 	}
@@ -90,12 +90,12 @@ func (p *place) inspect() {
 	}
 	var s [1]disk.Sector
 	_ = p.disk.Read(stampSector, 1, s[:]) // within the disk
-	if s[0][0] >= p.promises.known {
-		p.promises.newest = max(p.promises.newest, s[0][0])
+	if s[0][0] >= p.durabilityCounter.known {
+		p.durabilityCounter.newest = max(p.durabilityCounter.newest, s[0][0])
 		return
 	}
 	p.lost, p.liar = true, true
-	p.promises.known = s[0][0]
+	p.durabilityCounter.known = s[0][0]
 	p.marked.Fill(diskExtents)
 }
 

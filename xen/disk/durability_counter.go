@@ -20,7 +20,7 @@ type kept struct {
 	Samples []sample  `json:"samples,omitempty"`
 }
 
-func readPromises(path string) (k kept) {
+func readDurabilityCounter(path string) (k kept) {
 	text, err := os.ReadFile(path)
 	if err != nil || json.Unmarshal(text, &k) != nil {
 		return kept{}
@@ -28,8 +28,8 @@ func readPromises(path string) (k kept) {
 	return k
 }
 
-// promises is the file that keeps them.
-type promises struct {
+// durabilityCounter is the file that keeps them.
+type durabilityCounter struct {
 	path    string // empty: there is none
 	files   *claim.Access
 	samples samples
@@ -40,7 +40,7 @@ type promises struct {
 
 // promised returns what the copy that was made in a generation has promised.
 func (p Place) promised(made model.Gen) kept {
-	k := readPromises(p.Promises)
+	k := readDurabilityCounter(p.CounterFile)
 	if k.Made != made {
 		return kept{}
 	}
@@ -50,24 +50,24 @@ func (p Place) promised(made model.Gen) kept {
 
 // broken reads the file, and reports whether the copy lacks something that it had promised.
 func (c *Copy) broken(p Place) bool {
-	c.promises.path, c.promises.files = p.Promises, p.devices()
+	c.durabilityCounter.path, c.durabilityCounter.files = p.CounterFile, p.devices()
 	k := p.promised(c.head.Made)
-	broken := k.Count > c.intentLog.State().Promises || !p.Beside && undone(c.data, k.Samples)
-	if c.promises.samples.stored = k.Samples; !broken && !p.Beside {
-		c.promises.samples.durable = slices.Clone(k.Samples)
+	broken := k.Count > c.intentLog.State().DurabilityCount || !p.Beside && undone(c.data, k.Samples)
+	if c.durabilityCounter.samples.stored = k.Samples; !broken && !p.Beside {
+		c.durabilityCounter.samples.durable = slices.Clone(k.Samples)
 	}
 	return broken
 }
 
 // Remember writes down what the copy has promised so far.
 func (c *Copy) Remember() error {
-	p := &c.promises
+	p := &c.durabilityCounter
 	if p.path == "" {
 		return nil
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	count := c.intentLog.Promises()
+	count := c.intentLog.DurabilityCount()
 	return p.samples.store(count != p.count, func(samples []sample) error {
 		err := writeDurably(p.files, p.path, kept{c.head.Made, count, samples})
 		if p.count = 0; err == nil {
@@ -79,7 +79,7 @@ func (c *Copy) Remember() error {
 
 // put writes to the device, and keeps the samples true. Nobody else writes to these sectors meanwhile. readable: the device is not known to fail there.
 func (c *Copy) put(sector int64, b []byte, readable bool) error {
-	p := &c.promises
+	p := &c.durabilityCounter
 	if p.samples.withdraw(sector, b) {
 		if err := c.storeWithdrawal(); err != nil {
 			return err
@@ -101,7 +101,7 @@ func (c *Copy) storeWithdrawal() error {
 	if c.Remember() == nil {
 		return nil
 	}
-	p := &c.promises
+	p := &c.durabilityCounter
 	return errors.Join(p.files.Remove(p.path), p.files.SyncFolder(filepath.Dir(p.path)))
 }
 
