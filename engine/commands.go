@@ -118,7 +118,7 @@ func (n *Node) dispatchToVM(o *model.Command, op operation) (lifecycle.State, ob
 }
 
 // refuseMove returns why a command cannot become the pending move of a VM. t is nil if this host does not have the VM.
-func (n *Node) refuseMove(t *tenant, o *model.Command) obstacle {
+func (n *Node) refuseMove(t *vmEntry, o *model.Command) obstacle {
 	switch {
 	case o.Kind > model.CommandGrow:
 		return obstacle{Code: model.CodeInvalid, Why: "there is no such operation"}

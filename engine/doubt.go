@@ -18,7 +18,7 @@ import (
 // mayBeOld reports whether the copy here counts as in sync only as far as an old log says. Where it was the only one, no other host could
 // take the VM without an operator's word. But this host may have been restored from an image, and if another copy was given the newest
 // branch of that, nothing would keep the later writes there from being overwritten.
-func (n *Node) mayBeOld(t *tenant) bool {
+func (n *Node) mayBeOld(t *vmEntry) bool {
 	cfg := t.Config()
 	// An unusable copy would prevent the override for all VMs, so MayBeRestored distrusts it instead.
 	othersMayHaveMore := cfg.InSync.Len() > 1 || t.SharesBranch() && !t.CopyUnusable()
@@ -49,7 +49,7 @@ func (n *Node) oldCopy() obstacle {
 }
 
 // firstOldCopy returns the first VM whose copy here may be old, and whose start nobody has forced, or nil.
-func (n *Node) firstOldCopy() *tenant {
+func (n *Node) firstOldCopy() *vmEntry {
 	for _, t := range n.vms {
 		if n.mayBeOld(t) && n.forcedStart(t.ID()) == nil {
 			return t

@@ -16,10 +16,10 @@ func (n *Node) ProposeRaw(now model.Time, data []byte) ([]model.Effect, error) {
 	return append(n.out.List, n.Step(now, &model.Event{Kind: model.EventWake})...), err
 }
 
-// RosterError returns what the roster keeps of the VMs that is not true of them. It also tells whether a round left one out that had something to
+// VMTableError returns what the roster keeps of the VMs that is not true of them. It also tells whether a round left one out that had something to
 // do.
-func (n *Node) RosterError() error {
-	if n.outgrown != nil {
+func (n *Node) VMTableError() error {
+	if n.unreadableLog != nil {
 		return nil // it fell silent, and is woken no more
 	}
 	var needs vm.Needs

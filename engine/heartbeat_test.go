@@ -73,8 +73,8 @@ func TestNewPartnerIsSuspectedAtOnce(t *testing.T) {
 	r := newPool(t, 16, 1<<17-2, 0, nil)
 	r.run(time.Second + time.Millisecond)
 	const id, partner = 3, 4
-	sight := func() engine.Sight { return r.members[id].node.Others()[partner-2] }
-	require.True(t, sight().Far)
+	status := func() engine.PeerStatus { return r.members[id].node.Others()[partner-2] }
+	require.True(t, status().Far)
 	r.step(id, &model.Event{Kind: model.EventOperator, Command: model.Command{
 		Kind: model.CommandCreate, VM: 1, Level: model.LevelHA, Node: id, Homes: model.Nodes(id, partner),
 	}})
@@ -84,7 +84,7 @@ func TestNewPartnerIsSuspectedAtOnce(t *testing.T) {
 	r.run(linkDelay)
 	r.kill(partner, true)
 	r.run(2 * engine.DefaultTiming().SuspectAfter)
-	require.False(t, sight().Heard)
+	require.False(t, status().Heard)
 }
 
 // A far host sends few heartbeats, and in a pool of this size none of them has host 3 as its subject.

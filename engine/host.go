@@ -27,7 +27,7 @@ func (h host) Vouched(id model.NodeID) bool    { return h.vouched(id) }
 func (h host) Denied(id model.NodeID) bool     { return h.denied(id) }
 func (h host) Link(id model.NodeID) model.Link { return h.peers[id].best() }
 func (h host) Able() model.NodeSet             { return h.able() }
-func (h host) Dazed() bool                     { return h.now < h.dazed }
+func (h host) Stalled() bool                   { return h.now < h.stalledUntil }
 func (h host) NIC() bool                       { return h.nicUsable() }
 
 func (h host) Members() pool.Members              { return h.pool.Members() }

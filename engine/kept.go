@@ -29,10 +29,10 @@ func (n *Node) AwaitsComparison(id model.VMID) bool {
 }
 
 // keepsCopy reports whether this host has a copy of a VM that is out of use, and that an operator may start or discard.
-func (n *Node) keepsCopy(t *tenant) bool { return t.Diverged().Has(n.cfg.ID) || t.KeepsOld() }
+func (n *Node) keepsCopy(t *vmEntry) bool { return t.Diverged().Has(n.cfg.ID) || t.KeepsOld() }
 
 // eraseDiscarded has the runner delete a copy that an operator has given up, unless a resync is to overwrite it.
-func (n *Node) eraseDiscarded(t *tenant) {
+func (n *Node) eraseDiscarded(t *vmEntry) {
 	if cfg := t.Config(); !cfg.Hosts().Has(n.cfg.ID) {
 		n.erased[cfg.VM] = true
 		e := n.out.Add(model.EffectErase, cfg.VM)

@@ -63,16 +63,16 @@ func TestOvertakenHeartbeat(t *testing.T) {
 
 func TestMemberBeforeThePreviousReleaseIsRefused(t *testing.T) {
 	n := testNode(t, 1)
-	heartbeat := func(incarnation uint64, version uint8) Sight {
+	heartbeat := func(incarnation uint64, version uint8) PeerStatus {
 		m := model.Message{Kind: model.MsgHeartbeat, From: 2, To: 1, Incarnation: incarnation, Seq: 1, Version: version}
 		n.receive(&model.Event{Kind: model.EventMessage, Message: m})
 		return n.Others()[0]
 	}
 	require.Equal(t, model.OldestProtocol, n.Others()[0].Protocol, "it has not been heard")
 
-	sight := heartbeat(5, model.OldestProtocol-1)
-	require.False(t, sight.Heard)
-	require.Equal(t, model.OldestProtocol-1, sight.Protocol)
+	status := heartbeat(5, model.OldestProtocol-1)
+	require.False(t, status.Heard)
+	require.Equal(t, model.OldestProtocol-1, status.Protocol)
 	require.False(t, n.inIncarnation(&n.peers[2], 5), "a message that another member passes on")
 	require.Zero(t, n.peers[2].incarnation)
 

@@ -16,10 +16,10 @@ func (n *Node) drain() {
 	n.leads = n.log.Leading()
 	n.log.Drain(&n.out, n.apply)
 	n.recalled = nil
-	if n.outgrown == nil && n.endDropped() {
+	if n.unreadableLog == nil && n.endDropped() {
 		n.syncVMs() // an earlier VM of a dropped one's number may be back
 	}
-	for n.outgrown == nil && n.review() {
+	for n.unreadableLog == nil && n.review() {
 		n.log.Drain(&n.out, n.apply)
 	}
 	n.settleReliance()
@@ -49,7 +49,7 @@ func (n *Node) apply(index uint64, data []byte) {
 	if err != nil {
 		n.outgrow(err)
 	}
-	if n.outgrown != nil {
+	if n.unreadableLog != nil {
 		return // the state is that before what cannot be read
 	}
 	if planted.On(planted.NoCompareAndSwap) && change.Kind.ForVM() {
@@ -79,7 +79,7 @@ func (n *Node) apply(index uint64, data []byte) {
 		}
 	}
 	n.syncVMs()
-	n.relyOn(&change)
+	n.dependOn(&change)
 	if change.Kind == pool.KindRenew && result.OK {
 		n.renewed(&change)
 	}
@@ -87,7 +87,7 @@ func (n *Node) apply(index uint64, data []byte) {
 
 // snapshot encodes the pool's state, unless it lacks something that could not be read.
 func (n *Node) snapshot() []byte {
-	if n.outgrown != nil {
+	if n.unreadableLog != nil {
 		return nil
 	}
 	return n.pool.Snapshot()
@@ -105,7 +105,7 @@ func (n *Node) restore(snapshot []byte) {
 	}
 	was, before := n.member(), n.pool
 	n.pool = state
-	n.rely.newest, n.rely.all = unnumbered, unnumbered
+	n.dependency.newest, n.dependency.all = unnumbered, unnumbered
 	n.resolveFromSnapshot()
 	if n.replaced == nil && before.Applied() != 0 {
 		n.replaced = before

@@ -21,25 +21,25 @@ type logProgress struct {
 }
 
 // waitsForLog reports whether the effects of a mirrored VM wait for this member's system disk, which does not hang.
-func (n *Node) waitsForLog(t *tenant) bool {
+func (n *Node) waitsForLog(t *vmEntry) bool {
 	_, durable := n.log.Records()
-	if n.rely.newest <= durable || t.Config().Shared {
+	if n.dependency.newest <= durable || t.Config().Shared {
 		return false
 	}
 	hangs := n.now > n.logProgress.at.Add(n.cfg.Mirror.IOTimeout)
-	return !hangs && n.Relies(t.ID()) > durable
+	return !hangs && n.DependsOn(t.ID()) > durable
 }
 
 // noteLogProgress runs once in each heartbeat interval.
 func (n *Node) noteLogProgress() {
-	if _, durable := n.log.Records(); durable != n.logProgress.durable || n.rely.newest <= durable {
+	if _, durable := n.log.Records(); durable != n.logProgress.durable || n.dependency.newest <= durable {
 		n.logProgress = logProgress{durable, n.now}
 	}
 }
 
 // encodeLogWaits returns the Data of a heartbeat to a peer.
 func (n *Node) encodeLogWaits(to model.NodeID) (data []byte) {
-	if _, durable := n.log.Records(); n.rely.newest <= durable {
+	if _, durable := n.log.Records(); n.dependency.newest <= durable {
 		return nil
 	}
 	for _, t := range n.vms {

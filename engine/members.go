@@ -12,7 +12,7 @@ import (
 // finds out anew which of them are near. It says who votes now, if this node leads.
 func (n *Node) meet() {
 	members, voters, learners := n.pool.Members().All(), n.log.Voters(), n.log.Learners()
-	if !n.astray() {
+	if !n.membershipUnknown() {
 		n.mentioned = 0
 	}
 	if applied := n.pool.Applied(); n.others != nil && applied == n.metAt && voters == n.voters && learners == n.learners && n.mentioned == n.metOf {
@@ -33,10 +33,10 @@ func (n *Node) meet() {
 	n.near = near
 }
 
-// astray reports whether this node may not know who the members are. That is so if it is none of them, or hears nobody
+// membershipUnknown reports whether this node may not know who the members are. That is so if it is none of them, or hears nobody
 // who leads the log, or its own log knows nothing of the leader. While the node was away, all that it knew may have
 // been replaced.
-func (n *Node) astray() bool {
+func (n *Node) membershipUnknown() bool {
 	leader := n.log.Leader()
 	return !n.member() || leader == model.NoNode || leader != n.cfg.ID && (n.peers[leader].suspected || !n.known().Has(leader))
 }
@@ -48,7 +48,7 @@ func (n *Node) known() model.NodeSet {
 
 // mention takes over whom a peer hears, or who speaks to this node, if it is astray: one of them leads.
 func (n *Node) mention(hears model.NodeSet) {
-	if hears&^n.mentioned != 0 && n.astray() {
+	if hears&^n.mentioned != 0 && n.membershipUnknown() {
 		n.mentioned |= hears
 		n.meet()
 	}
@@ -190,7 +190,7 @@ func (n *Node) maintained() {
 		n.touchAll()
 	}
 	before := n.evacuated
-	n.evacuated = in && !slices.ContainsFunc(n.vms, func(t *tenant) bool { return t.Busy() })
+	n.evacuated = in && !slices.ContainsFunc(n.vms, func(t *vmEntry) bool { return t.Busy() })
 	if n.evacuated && !before {
 		n.out.Notify(model.NoticeEvacuated, 0, n.cfg.ID)
 	}

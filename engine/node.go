@@ -29,16 +29,16 @@ type Node struct {
 
 	voters, learners model.NodeSet // as of then
 	settings         *vm.Settings
-	roster
-	standings
-	rely reliance
+	vmTable
+	copyTrusts
+	dependency durabilityDependency
 
-	now     model.Time // the clock less the time for which this node did not run
-	stalled model.Time // how long that was in all
-	dazed   model.Time // until when it may not know what the pool did meanwhile
-	wakeAt  model.Time // what the runner was asked for, on its clock
-	dueAt   model.Time // the same on this node's
-	ownDue  model.Time // when the node itself has something to do, besides its VMs
+	now          model.Time // the clock less the time for which this node did not run
+	stalled      model.Time // how long that was in all
+	stalledUntil model.Time // until when it may not know what the pool did meanwhile
+	wakeAt       model.Time // what the runner was asked for, on its clock
+	dueAt        model.Time // the same on this node's
+	ownDue       model.Time // when the node itself has something to do, besides its VMs
 
 	rate        rate
 	heartbeatAt model.Time
@@ -52,14 +52,14 @@ type Node struct {
 	// inMaintenance and evacuated are what was said about this host's maintenance.
 	inMaintenance, evacuated bool
 
-	logProgress logProgress
-	leaving     bool   // this machine is about to be switched off
-	outgrown    error  // the log holds something that this version cannot read
-	leads       bool   // it led the log when it was last drained
-	ledIn       uint64 // the newest term whose leader this node knew
-	logBusy     bool   // the control log may have something to say
-	tokens      uint64
-	sessions    uint64
+	logProgress   logProgress
+	leaving       bool   // this machine is about to be switched off
+	unreadableLog error  // the log holds something that this version cannot read
+	leads         bool   // it led the log when it was last drained
+	ledIn         uint64 // the newest term whose leader this node knew
+	logBusy       bool   // the control log may have something to say
+	tokens        uint64
+	sessions      uint64
 	operations
 	troubles []troubled
 	governor governor
@@ -144,7 +144,7 @@ func (n *Node) Voters() model.NodeSet { return n.log.Voters() }
 // slice is valid until the next call.
 func (n *Node) Step(now model.Time, ev *model.Event) []model.Effect {
 	n.out.Reset()
-	if n.outgrown != nil {
+	if n.unreadableLog != nil {
 		n.silent(ev)
 		return n.out.List
 	}
@@ -155,7 +155,7 @@ func (n *Node) Step(now model.Time, ev *model.Event) []model.Effect {
 		n.timers()
 		n.review()
 		n.drain()
-		if n.outgrown != nil {
+		if n.unreadableLog != nil {
 			n.fallSilent()
 			return n.out.List
 		}
@@ -201,7 +201,7 @@ func (n *Node) clock(now model.Time, ev *model.Event) {
 		n.stalled += late
 		n.wakeAt = now // counted
 		if late >= model.Time(n.suspectAfter()/2) {
-			n.dazed = (now - n.stalled).Add(n.cfg.Timing.SuspectAfter)
+			n.stalledUntil = (now - n.stalled).Add(n.cfg.Timing.SuspectAfter)
 		}
 	}
 	if ev.Kind == model.EventWake && now < n.wakeAt {
@@ -336,8 +336,8 @@ func (n *Node) route() {
 	_, durable := n.log.Records()
 	for i := range n.out.List {
 		e := &n.out.List[i]
-		if n.rely.newest > durable {
-			e.After = max(e.After, n.relies(e))
+		if n.dependency.newest > durable {
+			e.After = max(e.After, n.dependencyOf(e))
 		}
 		if e.Kind != model.EffectSend {
 			continue
@@ -355,7 +355,7 @@ func (n *Node) wake() {
 	n.endStep()
 	next := n.ownDue
 	if !n.cfg.Passive {
-		next = min(next, n.roster.nextWake())
+		next = min(next, n.vmTable.nextWake())
 	}
 	if n.dueAt = next; next != model.Never {
 		next = max(next, n.now+1) + n.stalled

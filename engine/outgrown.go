@@ -8,8 +8,8 @@ import "holdfast/engine/model"
 
 // outgrow notes the first thing that could not be read.
 func (n *Node) outgrow(why error) {
-	if n.outgrown == nil {
-		n.outgrown = why
+	if n.unreadableLog == nil {
+		n.unreadableLog = why
 	}
 }
 
@@ -28,7 +28,7 @@ func (n *Node) fallSilent() {
 		}
 	}
 	n.out.List = kept
-	n.out.Notify(model.NoticeOutgrown, 0, n.cfg.ID).Detail = n.outgrown.Error()
+	n.out.Notify(model.NoticeUnreadableLog, 0, n.cfg.ID).Detail = n.unreadableLog.Error()
 	n.wakeAt = model.Never
 }
 
@@ -42,6 +42,6 @@ func (n *Node) silent(ev *model.Event) {
 		n.out.Add(model.EffectHold, ev.VM)
 	case model.EventOperator:
 		from := caller{id: ev.Command.ID, vm: ev.Command.VM, node: n.cfg.ID}
-		n.answer(from, obstacle{Code: model.CodeOldMember, Why: "upgrade this member first: " + n.outgrown.Error()})
+		n.answer(from, obstacle{Code: model.CodeOldMember, Why: "upgrade this member first: " + n.unreadableLog.Error()})
 	}
 }

@@ -43,7 +43,7 @@ type link struct {
 	up      bool       // heard and echoed
 	garbled bool       // the peer hears this node badly or late on it
 	late    bool       // it has been behind another link ever since it was silent
-	hearing
+	linkQuality
 
 	interval, timeout time.Duration // as of the last heartbeat; 0: as configured. See rate.
 }

@@ -16,6 +16,6 @@ func TestBadLinkIsBetterThanOneNeverHeard(t *testing.T) {
 	require.Equal(t, model.LinkA1, p.best())
 
 	p.beat = 10
-	p.links[model.LinkManagement] = link{heardAt: 1, number: 10, pace: 10, echoed: true, up: true, hearing: hearing{bad: true}}
+	p.links[model.LinkManagement] = link{heardAt: 1, number: 10, pace: 10, echoed: true, up: true, linkQuality: linkQuality{bad: true}}
 	require.Equal(t, model.LinkManagement, p.best())
 }

@@ -13,7 +13,7 @@ import (
 // resyncs shares the window to each peer (mirror.Config.Window) among the VMs that run here. The most important one gets all that it can
 // use, and the others what is left. So they become redundant one after the other, each as early as possible.
 type resyncs struct {
-	queue  []*tenant // the VMs with a demand, the most important first
+	queue  []*vmEntry // the VMs with a demand, the most important first
 	meters [model.MaxNode + 1]meter
 }
 
@@ -56,7 +56,7 @@ func (n *Node) shareWindows() {
 func (n *Node) noteDemands() (changed bool) {
 	r := &n.resyncs
 	if changed, n.shrunk = n.shrunk, false; changed {
-		r.queue = slices.DeleteFunc(r.queue, func(t *tenant) bool { return n.vm(t.ID()) != t })
+		r.queue = slices.DeleteFunc(r.queue, func(t *vmEntry) bool { return n.vm(t.ID()) != t })
 	}
 	for _, t := range n.touched {
 		var now share
@@ -73,7 +73,7 @@ func (n *Node) noteDemands() (changed bool) {
 		case isQueued && !wasQueued:
 			r.queue = append(r.queue, t)
 		case wasQueued && !isQueued:
-			r.queue = slices.DeleteFunc(r.queue, func(other *tenant) bool { return other == t })
+			r.queue = slices.DeleteFunc(r.queue, func(other *vmEntry) bool { return other == t })
 			if now.mirror != nil {
 				now.mirror.Allow(n.now, 0, &n.out)
 			}
@@ -120,8 +120,8 @@ func (n *Node) grant() {
 const shortResync = 16
 
 // byImportance orders VMs by their rank, then by their level, and then by what they have left to copy.
-func (n *Node) byImportance(a, b *tenant) int {
-	key := func(t *tenant) [5]int64 {
+func (n *Node) byImportance(a, b *vmEntry) int {
+	key := func(t *vmEntry) [5]int64 {
 		left, _ := t.share.mirror.Work()
 		long := min(left/(shortResync*n.cfg.Mirror.Window), 1)
 		rank := cmp.Or(n.governor.limits[t.ID()].rank, math.MaxUint32)

@@ -166,7 +166,7 @@ func (r *runner) step(id model.NodeID, ev *model.Event) {
 		return
 	}
 	effects := m.node.Step(r.now, ev)
-	require.NoError(r.t, m.node.RosterError())
+	require.NoError(r.t, m.node.VMTableError())
 	for _, e := range effects {
 		r.perform(id, m, &e)
 	}

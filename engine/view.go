@@ -8,8 +8,8 @@ import (
 	"holdfast/engine/vm"
 )
 
-// Sight is what a node sees of another member.
-type Sight struct {
+// PeerStatus is what a node sees of another member.
+type PeerStatus struct {
 	ID model.NodeID
 	// Heard: it was heard in this life, and is not suspected.
 	Heard bool
@@ -28,11 +28,11 @@ type Sight struct {
 }
 
 // Others returns what this node sees of the other members, in their order.
-func (n *Node) Others() []Sight {
-	others := make([]Sight, 0, len(n.others))
+func (n *Node) Others() []PeerStatus {
+	others := make([]PeerStatus, 0, len(n.others))
 	for _, id := range n.others {
 		p := &n.peers[id]
-		s := Sight{ID: id, Heard: !p.suspected && p.incarnation != 0, Links: p.present, Protocol: p.protocol, NIC: p.nic, Hears: p.hears}
+		s := PeerStatus{ID: id, Heard: !p.suspected && p.incarnation != 0, Links: p.present, Protocol: p.protocol, NIC: p.nic, Hears: p.hears}
 		s.Far, s.Probation = !n.near.Has(id), p.probation
 		for l := range p.links {
 			if p.links[l].up && p.links[l].pace != 0 { // without a heartbeat it is only presumed
@@ -63,7 +63,7 @@ func (n *Node) StreamWay(to model.NodeID, messages model.Link) model.Link {
 }
 
 // Decides reports whether the pool can decide, as far as this node hears, so that what it knows of the pool is how things are.
-func (n *Node) Decides() bool { return n.outgrown == nil && n.informed() }
+func (n *Node) Decides() bool { return n.unreadableLog == nil && n.informed() }
 
 // DecidesWithout reports whether the members that this node hears are a majority also when one of them is lost.
 func (n *Node) DecidesWithout(lost model.NodeID) bool {
@@ -72,7 +72,9 @@ func (n *Node) DecidesWithout(lost model.NodeID) bool {
 }
 
 // CanVote reports whether this member would take part in an election or a decision now, if it is a voter.
-func (n *Node) CanVote() bool { return n.outgrown == nil && !n.log.Probation() && !n.log.Amnesia() }
+func (n *Node) CanVote() bool {
+	return n.unreadableLog == nil && !n.log.Probation() && !n.log.Amnesia()
+}
 
 // Pairing reports how a mirrored VM that runs on this host stands with its other home; see vm.VM.Pairing.
 func (n *Node) Pairing(id model.VMID) (blocked, unable bool) {

@@ -149,7 +149,7 @@ func (o *monitor) noticed(m *member, n *model.Notice) {
 // knows reports whether the member's daemon has a generation on its system disk. Nobody can tell people what he does not know,
 // such as another level that was ordered elsewhere while he is cut off. Nor may he tell them what a crash would take back.
 func (m *member) knows(vm model.VMID, gen model.Gen) bool {
-	return m.node != nil && m.node.Pool().VM(vm).Gen >= gen && m.node.Relies(vm) <= m.queue.Durable()
+	return m.node != nil && m.node.Pool().VM(vm).Gen >= gen && m.node.DependsOn(vm) <= m.queue.Durable()
 }
 
 // told checks that an exposure that lasted was said.

@@ -46,7 +46,7 @@ func (o *monitor) observe(m *member) {
 				o.forgetVoid(v, &cfg)
 			}
 			v.truth, v.since = append(v.truth, cfg), append(v.since, o.w.now)
-			v.seenBy = append(v.seenBy, sighting{by: m.id, record: m.node.Relies(cfg.VM)})
+			v.seenBy = append(v.seenBy, sighting{by: m.id, record: m.node.DependsOn(cfg.VM)})
 			o.committed(v, &before, &cfg)
 			o.inPlace(state, &before, &cfg)
 			o.w.tape.committed(o.w, &cfg)

@@ -30,7 +30,7 @@ type Target struct {
 	phase       targetPhase
 	failed      bool
 	frozen      bool // nothing moves: the copy is about to become the VM's disk
-	doubted     bool // the copy may have gone back to an earlier point
+	unverified  bool // the copy may have gone back to an earlier point
 
 	slots    [MaxWindow]model.Message // arrived, not in the journal; Seq 0: empty
 	received model.Seq
@@ -70,10 +70,10 @@ func (t *Target) Settled() bool { return t.phase == idle && !t.failed }
 // Freeze stops the copy at its newest durable point, or lets it go on. Frozen, it answers nobody.
 func (t *Target) Freeze(on bool) { t.frozen = on }
 
-// Doubt says that the copy may have gone back to an earlier point, so that no source knows what it lacks. It stays that
+// MarkUnverified says that the copy may have gone back to an earlier point, so that no source knows what it lacks. It stays that
 // point until a source has replaced it as a whole. Doubted reports whether that is still to come.
-func (t *Target) Doubt()        { t.doubted = true }
-func (t *Target) Doubted() bool { return t.doubted }
+func (t *Target) MarkUnverified()  { t.unverified = true }
+func (t *Target) Unverified() bool { return t.unverified }
 
 // Open follows a stream of source, unless an older generation opens it.
 //
@@ -94,7 +94,7 @@ func (t *Target) Open(m *model.Message, out *model.Effects) {
 	}
 	t.source, t.gen, t.follows = m.From, m.Gen, model.Gen(m.Epoch)
 	a := t.answer(model.MsgShipState, out)
-	if t.maker.Era() == m.Gen.Era() && !t.doubted {
+	if t.maker.Era() == m.Gen.Era() && !t.unverified {
 		a.Gen = t.history
 	}
 }
@@ -207,7 +207,7 @@ func (t *Target) Sealed(point model.Epoch, failed bool, out *model.Effects) {
 		return
 	}
 	t.point, t.history, t.maker, t.pointAt, t.want = point, t.follows, t.gen, t.wantAt, 0
-	t.phase, t.doubted = applying, false
+	t.phase, t.unverified = applying, false
 	t.answer(model.MsgShipAck, out)
 	e := out.Add(model.EffectRecoveryApply, t.vm)
 	e.Session, e.Seq, e.Epoch = t.stream, t.sealSeq, point

@@ -334,7 +334,7 @@ func (p *Primary) mendExtent(now model.Time, to side, fill bool, out *model.Effe
 func (p *Primary) markExtent() {
 	x := p.compare.extent
 	p.marked.Set(x)
-	p.missed.doubtExtent(x)
+	p.missed.markExtentUnverified(x)
 	p.stamps[x] = p.stamp
 }
 

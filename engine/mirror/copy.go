@@ -176,7 +176,7 @@ func (p *Primary) copyDiskDone(now model.Time, id uint64, failed bool, out *mode
 	case failed && p.resync.target == remote && p.mending():
 		p.unmendable(now, out)
 	case failed && s.parts != nil: // a whole extent can travel with a list of its bad blocks
-		p.missed.doubtExtent(s.extent)
+		p.missed.markExtentUnverified(s.extent)
 		p.resync.free(s)
 		p.settle(now, out)
 	case failed && p.resync.target == remote:

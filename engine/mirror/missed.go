@@ -61,14 +61,14 @@ func (m *missed) note(io *model.IO) {
 	}
 }
 
-// doubt has some extents copied whole.
-func (m *missed) doubt(extents model.Bitmap) {
+// markUnverified has some extents copied whole.
+func (m *missed) markUnverified(extents model.Bitmap) {
 	for x, ok := extents.Next(0); ok; x, ok = extents.Next(x + 1) {
-		m.doubtExtent(x)
+		m.markExtentUnverified(x)
 	}
 }
 
-func (m *missed) doubtExtent(x uint32) {
+func (m *missed) markExtentUnverified(x uint32) {
 	m.clear(x)
 	m.whole.Set(x)
 }

@@ -70,7 +70,7 @@ func NewPrimary(vm model.VMID, cfg Config, self, partner model.NodeID, gen model
 	if marked != nil {
 		p.marked.Union(marked)
 		p.recorded.Union(marked)
-		p.missed.doubt(marked)
+		p.missed.markUnverified(marked)
 	}
 	if inSync.Has(self) {
 		p.localState = InSync

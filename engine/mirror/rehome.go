@@ -11,6 +11,6 @@ func (p *Primary) Partner() model.NodeID { return p.partner }
 func (p *Primary) Rehome(now model.Time, partner model.NodeID, out *model.Effects) {
 	p.closeSession()
 	p.partner = partner
-	p.missed.doubt(p.marked.Bitmap)
+	p.missed.markUnverified(p.marked.Bitmap)
 	p.settle(now, out)
 }

@@ -204,7 +204,7 @@ func (p *Primary) Intent(now model.Time, m *model.Message, out *model.Effects) {
 	if planted.On(planted.IntentNotUnited) {
 		theirs.Reset()
 	}
-	p.missed.doubt(theirs)
+	p.missed.markUnverified(theirs)
 	if p.remoteState == InSync {
 		p.marked.Union(theirs)
 		p.resume(now, out)
@@ -281,7 +281,7 @@ func (p *Primary) ResyncAll() {
 	all.Fill(p.cfg.Extents)
 	p.stampAll(all)
 	p.marked.Union(all)
-	p.missed.doubt(all)
+	p.missed.markUnverified(all)
 }
 
 func (p *Primary) startCopying(now model.Time, out *model.Effects) {

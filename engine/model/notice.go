@@ -54,9 +54,9 @@ const (
 	NoticeDirect
 	// NoticeAmnesia: Node's control log lost its end; it does not vote until it has caught up.
 	NoticeAmnesia
-	// NoticeOutgrown: the pool on Node has decided something that this version cannot read; Detail says what. It takes
+	// NoticeUnreadableLog: the pool on Node has decided something that this version cannot read; Detail says what. It takes
 	// no part any more and lets nothing out until it is upgraded.
-	NoticeOutgrown
+	NoticeUnreadableLog
 	// NoticeOverride: an operator overrode the rules on Node, or Node learnt that others were told to go on without it.
 	NoticeOverride
 	// NoticeRefused: an order or proposal was refused; Detail says why, and Code for scripts. An order that was refused has changed nothing and is never
@@ -141,7 +141,7 @@ var noticeNames = [...]string{
 	NoticeStateLost: "state-lost", NoticeFaultCounted: "fault-counted", NoticeRetired: "retired", NoticeCleared: "cleared", NoticeLevel: "level", NoticeMaintenance: "maintenance", NoticeEvacuated: "evacuated", NoticeResumed: "resumed",
 	NoticeHung: "hung", NoticeFenced: "fenced", NoticeResync: "resync", NoticeCopied: "copied", NoticeAttached: "attached",
 	NoticeDiskFault: "disk-fault", NoticeDiskLost: "disk-lost", NoticeRedirected: "redirected", NoticeDirect: "direct",
-	NoticeAmnesia: "amnesia", NoticeOutgrown: "outgrown", NoticeOverride: "override", NoticeRefused: "refused", NoticeNoQuorum: "no-quorum",
+	NoticeAmnesia: "amnesia", NoticeUnreadableLog: "outgrown", NoticeOverride: "override", NoticeRefused: "refused", NoticeNoQuorum: "no-quorum",
 	NoticeRehomed: "rehomed", NoticeJoined: "joined", NoticeLeaving: "leaving", NoticeLeft: "left",
 	NoticeVoter: "voter", NoticeLearner: "learner",
 	NoticePolicyBroken: "policy-broken", NoticePolicyKept: "policy-kept", NoticeMoving: "moving",

@@ -79,7 +79,7 @@ func (d *disk) open() {
 	d.opening, d.openBy = d.node.Token(), d.now().Add(openPatience*d.space().IOTimeout)
 	e := d.out().Add(model.EffectOpen, d.id)
 	e.Gen, e.ID = d.openedFor, d.opening
-	if d.standing.Trust != Trusted {
+	if d.copyTrust.Trust != Trusted {
 		e.Flags = model.FlagLost
 	}
 }
@@ -105,10 +105,10 @@ func (d *disk) opened(ev *model.Event) bool {
 		return false
 	}
 	d.state, d.intent, d.broken = open, intent, false
-	if d.standing.Trust == Unrelated && d.cfg.InSync == model.Nodes(d.Self) {
+	if d.copyTrust.Trust == Unrelated && d.cfg.InSync == model.Nodes(d.Self) {
 		d.trust() // it was chosen, and the other copy gets all of it
 	}
-	d.standing.Trust = Trusted // the runner remembers the rest
+	d.copyTrust.Trust = Trusted // the runner remembers the rest
 	d.record.update()
 	return true
 }
@@ -121,14 +121,14 @@ func (d *disk) sayLacks(unfit bool) {
 		d.saidLacks = d.lacks
 		return
 	}
-	if d.saidLacks = true; d.standing.Trust == Unrelated {
+	if d.saidLacks = true; d.copyTrust.Trust == Unrelated {
 		return // nothing was lost
 	}
 	notice := d.notify(model.NoticeDiskLost, d.Self)
 	switch {
-	case d.standing.Trust == Stale && d.cfg.InSync == model.Nodes(d.Self):
+	case d.copyTrust.Trust == Stale && d.cfg.InSync == model.Nodes(d.Self):
 		notice.Detail = wentBack + "it is the only copy in sync, so an operator has to choose the copy to start from"
-	case d.standing.Trust == Stale:
+	case d.copyTrust.Trust == Stale:
 		notice.Detail = wentBack + "it is used again after a full resync"
 	case unfit:
 		notice.Detail = "it lost writes that it had reported durable; replace the disk or turn its write cache off, and it is resynced"
@@ -273,7 +273,7 @@ func (d *disk) answered(m *model.Message) {
 	case model.MsgIntent:
 		d.mirror.Intent(now, m, out)
 		if d.mirror.Connected() {
-			d.standing.Overrode = false // a diverged copy follows no session
+			d.copyTrust.Overrode = false // a diverged copy follows no session
 		}
 	case model.MsgMirrorAck:
 		d.mirror.MirrorAck(now, m, out)

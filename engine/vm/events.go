@@ -302,7 +302,7 @@ func (v *VM) facts() (f facts) {
 	}
 	s := v.pairing.secondary
 	f.held, f.final, f.landed = s.Newest() != 0, s.HandedOver(), s.Landed()
-	f.writable, f.trust = v.check.passed, v.standing.Trust
+	f.writable, f.trust = v.check.passed, v.copyTrust.Trust
 	if r := v.disk.replica; r != nil {
 		f.replicaFailed, f.session = r.Failed(), r.Session()
 	}

@@ -16,7 +16,7 @@ func TestOverrideReplacesTheHistoryOfEveryPart(t *testing.T) {
 	v.storage.inherit(0)
 	v.proposal.make(pool.Change{Kind: pool.KindBump})
 	v.disk.changed = model.NewBitmap(8)
-	v.Recall(Standing{Trust: Diverged, Gen: 5})
+	v.Recall(CopyTrust{Trust: Diverged, Gen: 5})
 
 	v.Overrule()
 
@@ -25,5 +25,5 @@ func TestOverrideReplacesTheHistoryOfEveryPart(t *testing.T) {
 	require.False(t, v.storage.takenIn)
 	require.False(t, v.Hurry())
 	require.NotNil(t, v.disk.changed, "the change record belongs to the copy")
-	require.Equal(t, Standing{Trust: Diverged, Gen: 5}, v.Standing())
+	require.Equal(t, CopyTrust{Trust: Diverged, Gen: 5}, v.CopyTrust())
 }

@@ -126,7 +126,7 @@ func (v *VM) recoveryCopyMayBeNewer() bool {
 // answerInquiry sends the record of the copy here. While that is being opened, the other host has to ask again.
 func (v *VM) answerInquiry(m *model.Message) {
 	isOpen := v.disk.state == open || v.recovery.target != nil
-	unusable := v.disk.broken || v.recovery.broken || v.standing.Trust == Diverged
+	unusable := v.disk.broken || v.recovery.broken || v.copyTrust.Trust == Diverged
 	if !isOpen && !unusable {
 		return
 	}

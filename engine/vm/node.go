@@ -38,8 +38,8 @@ type Node interface {
 	HearsQuorum() bool
 	// CaughtUpWith reports whether this node has applied all of the log that a member is known to have.
 	CaughtUpWith(model.NodeID) bool
-	// Dazed reports whether this node has just stood still for so long that the pool may have gone on without it.
-	Dazed() bool
+	// Stalled reports whether this node has just stood still for so long that the pool may have gone on without it.
+	Stalled() bool
 	// NIC reports whether this host's guest network works and is in service.
 	NIC() bool
 
@@ -133,7 +133,7 @@ type local struct {
 	id     model.VMID
 	lookAt model.Time // when reconcile has to look again at the latest
 
-	standing  Standing
+	copyTrust CopyTrust
 	leaseEnds model.Time // when the output leases that this host has granted have run out for certain
 	tickets   tickets
 }

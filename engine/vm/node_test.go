@@ -85,7 +85,7 @@ func (n *node) Link(model.NodeID) model.Link     { return model.LinkA1 }
 func (n *node) Able() model.NodeSet              { return n.members.Hosts }
 func (n *node) HearsQuorum() bool                { return true }
 func (n *node) CaughtUpWith(model.NodeID) bool   { return true }
-func (n *node) Dazed() bool                      { return false }
+func (n *node) Stalled() bool                    { return false }
 func (n *node) NIC() bool                        { return true }
 func (n *node) Members() pool.Members            { return n.members }
 func (n *node) Retired(part pool.Part) bool      { return n.retired[part] }

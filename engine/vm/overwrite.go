@@ -298,7 +298,7 @@ func (v *VM) awaitsRecord() bool {
 // fail-back. A copy that has diverged or was discarded needs no comparison.
 func (v *VM) AwaitsComparison() bool {
 	waits := v.cfg.Former.Has(v.Self) && v.cfg.Recovery != v.Self
-	settled := v.standing.Trust == Diverged || v.standing.Trust == Unrelated
+	settled := v.copyTrust.Trust == Diverged || v.copyTrust.Trust == Unrelated
 	return waits && !settled && !v.behind
 }
 

@@ -18,13 +18,13 @@ type pairing struct {
 	primary   *pair.Primary   // while the VM runs here
 	secondary *pair.Secondary // what this host holds of the VM's memory
 
-	epoch       model.Epoch // the newest of a primary that an override made void
-	session     uint64      // present session, as primary
-	incarnation uint64      // of the other home, that it was opened with
-	openAt      model.Time  // no session is opened before
-	upgradeAt   model.Time  // no upgrade begins before
-	balks       balks
-	attachedIn  model.Gen // generation out of which an attach was proposed
+	epoch          model.Epoch // the newest of a primary that an override made void
+	session        uint64      // present session, as primary
+	incarnation    uint64      // of the other home, that it was opened with
+	openAt         model.Time  // no session is opened before
+	upgradeAt      model.Time  // no upgrade begins before
+	suspendBackoff suspendBackoff
+	attachedIn     model.Gen // generation out of which an attach was proposed
 
 	latencyTarget time.Duration // it outlasts the instance
 
@@ -42,7 +42,7 @@ type followed struct {
 
 // serve makes the primary's side of an instance on this host. Epochs start after last.
 func (p *pairing) serve(last model.Epoch) {
-	p.session, p.attachedIn, p.balks = 0, 0, balks{}
+	p.session, p.attachedIn, p.suspendBackoff = 0, 0, suspendBackoff{}
 	p.primary = pair.NewPrimary(p.id, p.Pair, p.cfg.Protection() == model.LevelFT, last)
 	p.primary.SetLatencyTarget(p.now(), p.latencyTarget)
 }
@@ -127,7 +127,7 @@ func (p *pairing) capture(gen model.Gen, gone func() bool) {
 	if final && p.primary.Unacknowledged() > 0 {
 		return // the guest would stand still while the checkpoint before travels too
 	}
-	p.balks.ask(p.now())
+	p.suspendBackoff.ask(p.now())
 	p.disk.mirror.Capturing(p.now(), p.out())
 	p.primary.Capture(p.now(), gen, final, p.out())
 }
@@ -135,7 +135,7 @@ func (p *pairing) capture(gen model.Gen, gone func() bool) {
 // captured takes what became of a checkpoint, and reports whether it goes out. The guest wrote to its disk until it stood still, so the last
 // write of the epoch is known only now.
 func (p *pairing) captured(ev *model.Event) bool {
-	p.balks.answer(p.now(), ev.Flags.Has(model.FlagError))
+	p.suspendBackoff.answer(p.now(), ev.Flags.Has(model.FlagError))
 	if p.primary == nil {
 		return false
 	}

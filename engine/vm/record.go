@@ -51,7 +51,7 @@ func (r *record) read(ev *model.Event) {
 	r.own, r.storing, r.retryAt, r.stream, r.due = ev.Copy, 0, 0, 0, false
 	r.positions.recall(r.own)
 	r.progress.stored = progressOf(r.own)
-	if r.standing.Trust == Unrelated && !r.alone() && !ev.Flags.Has(model.FlagError) {
+	if r.copyTrust.Trust == Unrelated && !r.alone() && !ev.Flags.Has(model.FlagError) {
 		r.store(model.CopyRecord{Partial: r.own.Partial}) // an operator has discarded its history
 	}
 }
@@ -164,7 +164,7 @@ func (r *record) branchedByChoice(chosenOn model.NodeID) model.CopyRecord {
 // makes the next resync a full one (mirror.MarksSuffice).
 func (r *record) mayHavePartedEarlier() bool {
 	hasHistory := len(r.own.History) > 0 && !r.own.Partial
-	return r.standing.Unconfirmed && r.alone() && hasHistory && r.own.Newest().Gen.Era() < r.cfg.Gen.Era()
+	return r.copyTrust.Unconfirmed && r.alone() && hasHistory && r.own.Newest().Gen.Era() < r.cfg.Gen.Era()
 }
 
 // share prepares the record for a copy whose resync is complete. The two begin a branch together. Otherwise neither could be told from

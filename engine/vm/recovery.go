@@ -127,8 +127,8 @@ func (r *recovery) event(ev *model.Event) {
 			maker = 0 // another history, which an override may have discarded when it began no era
 		}
 		r.target = dr.NewTarget(r.now(), r.id, r.disk.recoverySpace(), r.node.Session(), ev.Gen, maker, ev.Epoch)
-		if r.standing.Trust != Trusted {
-			r.target.Doubt()
+		if r.copyTrust.Trust != Trusted {
+			r.target.MarkUnverified()
 		}
 		if record := &r.disk.record; record.partial() && r.hasPoint() { // the daemon ended between the point and its record
 			record.take(nil)
@@ -149,8 +149,8 @@ func (r *recovery) event(ev *model.Event) {
 func (r *recovery) recorded(failed bool) {
 	if point := r.sealed; point != 0 && r.target != nil {
 		r.sealed = 0
-		if r.target.Sealed(point, failed, r.out()); !r.target.Doubted() {
-			r.standing.Trust = Trusted
+		if r.target.Sealed(point, failed, r.out()); !r.target.Unverified() {
+			r.copyTrust.Trust = Trusted
 		}
 	}
 }

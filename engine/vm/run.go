@@ -225,8 +225,8 @@ func (v *VM) openSession() {
 	case !peer.Answers() || avoided && !v.cfg.InSync.Has(v.partner.home): // reconcile runs again when it is heard
 	case v.now() < p.openAt:
 		v.lookAgain(p.openAt)
-	case v.now() < p.balks.restTo && v.cfg.Level == model.LevelFT && !only: // only there: the guest needs its disk
-		v.lookAgain(p.balks.restTo)
+	case v.now() < p.suspendBackoff.restTo && v.cfg.Level == model.LevelFT && !only: // only there: the guest needs its disk
+		v.lookAgain(p.suspendBackoff.restTo)
 	case only && p.incarnation != 0 && p.incarnation != peer.Incarnation:
 		// The only copy may have forgotten writes that the guest never flushed. To the guest that
 		// must look like what it is, a loss of power.

@@ -29,7 +29,7 @@ func (v *VM) stopAndCopy() {
 	if !p.primary.WantsCapture(v.now()) || ownCopyReturns || !v.yields() {
 		return
 	}
-	p.balks.ask(v.now())
+	p.suspendBackoff.ask(v.now())
 	p.primary.StopAndCopy(v.now(), v.instance.gen, v.out())
 }
 

@@ -32,7 +32,7 @@ func (v *VM) upgrade() {
 
 // rests reports whether it is too early for another first copy beside the barriers.
 func (p *pairing) rests() bool {
-	at := max(p.upgradeAt, p.balks.restTo)
+	at := max(p.upgradeAt, p.suspendBackoff.restTo)
 	p.lookAgain(at)
 	return p.now() < at
 }

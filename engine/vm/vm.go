@@ -311,7 +311,7 @@ func (v *VM) announceAgain() {
 	if !v.route.direct() || v.instance.state != running || v.cfg.Gen != v.instance.gen {
 		return
 	}
-	if v.cfg.Shared || v.cfg.Exposed() || !v.pairing.troubled() && !v.node.Dazed() {
+	if v.cfg.Shared || v.cfg.Exposed() || !v.pairing.troubled() && !v.node.Stalled() {
 		v.route.announce()
 	}
 }
@@ -359,7 +359,7 @@ func (v *VM) Testing() bool { return v.recovery.testing != 0 }
 
 // Challenged reports whether the other home may have taken the VM over without this host knowing of it yet.
 func (v *VM) Challenged() bool {
-	return v.cfg.InSync.Has(v.partner.home) && (v.node.Dazed() || v.pairing.troubled())
+	return v.cfg.InSync.Has(v.partner.home) && (v.node.Stalled() || v.pairing.troubled())
 }
 
 // Ship takes what an effect of this step says about the guest's writes, Unchanged what a durable point of the recovery copy has.

@@ -71,7 +71,7 @@ var notices = []*Kind{
 		clearedByAny("heard").reportedAs(ProblemNoQuorum),
 	notice(model.NoticeAmnesia, Warning, "The disk of {member} lost part of the pool's log. {member} does not vote until it has caught up. Check that disk.").alerting(),
 	Clone,
-	notice(model.NoticeOutgrown, Critical, "The Holdfast release on {member} is too old for the pool, so it runs nothing: {detail}. Upgrade it."),
+	notice(model.NoticeUnreadableLog, Critical, "The Holdfast release on {member} is too old for the pool, so it runs nothing: {detail}. Upgrade it."),
 	notice(model.NoticeOverride, Critical, "An operator overrode the safety rules on {member}: {detail}"),
 	notice(model.NoticeDropped, Detail, "An override has dropped a VM, and {member} no longer serves it."), // Overridden names it
 

@@ -90,7 +90,7 @@ type reader struct {
 		Members() pool.Members
 		VMs() []pool.Config
 		Voters() model.NodeSet
-		Others() []engine.Sight
+		Others() []engine.PeerStatus
 	}
 	self     model.NodeID
 	contacts map[model.NodeID]link.Member

@@ -34,7 +34,7 @@ func (n *Node) Moot(o *model.Command) bool                   { return n.Engine()
 func (n *Node) Moving(vm model.VMID) model.Move              { return n.Engine().Moving(vm) }
 func (n *Node) Oldest(vm model.VMID) uint64                  { return n.Engine().Oldest(vm) }
 func (n *Node) OnlyCopyStale(id model.VMID) bool             { return n.Engine().OnlyCopyStale(id) }
-func (n *Node) Others() []engine.Sight                       { return n.Engine().Others() }
+func (n *Node) Others() []engine.PeerStatus                  { return n.Engine().Others() }
 func (n *Node) Pairing(id model.VMID) (blocked, unable bool) { return n.Engine().Pairing(id) }
 func (n *Node) Pool() *pool.State                            { return n.Engine().Pool() }
 func (n *Node) Position(id model.NodeID) model.Position      { return n.Engine().Position(id) }

@@ -35,7 +35,7 @@ type Snapshot struct {
 	applied   uint64
 	vms       []pool.Config
 	documents []model.Document
-	others    []engine.Sight
+	others    []engine.PeerStatus
 	voters    model.NodeSet
 	overdue   model.NodeSet
 	leader    model.NodeID
@@ -86,7 +86,7 @@ func (s *Snapshot) Members() pool.Members        { return s.members }
 func (s *Snapshot) Applied() uint64              { return s.applied }
 func (s *Snapshot) VMs() []pool.Config           { return s.vms }
 func (s *Snapshot) Documents() []model.Document  { return s.documents }
-func (s *Snapshot) Others() []engine.Sight       { return s.others }
+func (s *Snapshot) Others() []engine.PeerStatus  { return s.others }
 func (s *Snapshot) Voters() model.NodeSet        { return s.voters }
 func (s *Snapshot) Overdue(id model.NodeID) bool { return s.overdue.Has(id) }
 func (s *Snapshot) Leader() model.NodeID         { return s.leader }

@@ -96,7 +96,7 @@ func (w *view) evidence() *redundancy.Evidence {
 
 // inContact reports whether this member hears another one. The heartbeats of a far member are too rare to show soon that it has failed
 // or is cut off, so an unanswered request counts too.
-func (r *Reporter) inContact(o engine.Sight) bool {
+func (r *Reporter) inContact(o engine.PeerStatus) bool {
 	last := &r.reports[o.ID]
 	unanswered := o.Far && last.recent() && !last.answered
 	return o.Heard && !unanswered

@@ -124,7 +124,7 @@ type view struct {
 	self    model.NodeID
 	pool    *pool.State
 	members pool.Members
-	others  []engine.Sight
+	others  []engine.PeerStatus
 
 	activities []activity.Activity
 

@@ -29,12 +29,12 @@ const (
 	Unrelated
 )
 
-// Standing is what a host keeps durably about a VM besides the log. It is zero for nearly every VM, nearly always.
+// CopyTrust is what a host keeps durably about a VM besides the log. It is zero for nearly every VM, nearly always.
 //
 // It makes a split brain visible. Members that were declared dead may return, hear nobody who knows of the override,
 // and run the VM again. No rule can prevent that. But they know whom they have not heard since they started, and they
 // store that before the guest's first write.
-type Standing struct {
+type CopyTrust struct {
 	Trust Trust
 	// Gen is the newest generation for which the rest holds.
 	Gen model.Gen
@@ -58,22 +58,22 @@ type Outlook struct {
 	Behind bool
 }
 
-// Standing returns what the node has to store about the VM.
-func (v *VM) Standing() Standing { return v.standing }
+// CopyTrust returns what the node has to store about the VM.
+func (v *VM) CopyTrust() CopyTrust { return v.copyTrust }
 
 // Recall takes what an earlier life stored about the VM.
-func (v *VM) Recall(s Standing) { v.standing = s }
+func (v *VM) Recall(s CopyTrust) { v.copyTrust = s }
 
 // WentBack takes that the host's log went back. What the host stored about the VM is as old, and proves nothing.
-func (v *VM) WentBack() { v.standing = Standing{Trust: v.standing.Trust, Gen: v.standing.Gen} }
+func (v *VM) WentBack() { v.copyTrust = CopyTrust{Trust: v.copyTrust.Trust, Gen: v.copyTrust.Gen} }
 
 // Distrust takes that the log has caught up after it went back. The copy here may be as old as that log was.
 func (v *VM) Distrust() {
 	neverRan := v.cfg.Gen == 0 || v.cfg.Cause == pool.KindCreate
-	if neverRan || v.cfg.Shared || v.standing.Trust == Diverged || planted.On(planted.ImageTrusted) {
+	if neverRan || v.cfg.Shared || v.copyTrust.Trust == Diverged || planted.On(planted.ImageTrusted) {
 		return
 	}
-	v.standing.Trust, v.standing.Gen = Stale, v.cfg.Gen
+	v.copyTrust.Trust, v.copyTrust.Gen = Stale, v.cfg.Gen
 	// With a wrong clock, a restored host repeats the number of a later life, and would take that life's right to launch for its own.
 	v.instance.waive()
 	v.recovery.leave()
@@ -86,7 +86,7 @@ func (v *VM) Distrust() {
 
 // Overrides takes that this host is told to decide alone.
 func (v *VM) Overrides() {
-	if s := &v.standing; v.partner.home != model.NoNode && !v.cfg.Shared {
+	if s := &v.copyTrust; v.partner.home != model.NoNode && !v.cfg.Shared {
 		s.Overrode, s.Gen, s.InSync = true, v.cfg.Gen, v.cfg.InSync
 		s.Wrote = s.Wrote || v.HasInstance() && s.InSync.Has(v.Self) || !s.InSync.Has(v.partner.home)
 	}
@@ -94,7 +94,7 @@ func (v *VM) Overrides() {
 
 // MayBeRestored takes that no member had confirmed this host's log when it was told to decide alone. It follows Overrides.
 func (v *VM) MayBeRestored() {
-	v.standing.Unconfirmed = v.standing.Overrode
+	v.copyTrust.Unconfirmed = v.copyTrust.Overrode
 	if v.disk.record.alone() && v.SharesBranch() && v.CopyUnusable() && !v.HasInstance() {
 		v.Distrust() // no forced start could be ordered, so it needs one when it works again
 	}
@@ -103,7 +103,7 @@ func (v *VM) MayBeRestored() {
 // Writes takes that the copy here is written to while some hosts are unheard. It reports whether the write has to wait until the
 // Standing is durable.
 func (v *VM) Writes(unheard model.NodeSet) bool {
-	s, before := &v.standing, v.standing
+	s, before := &v.copyTrust, v.copyTrust
 	if v.cfg.Shared || v.cfg.Gen == 0 {
 		return false
 	}
@@ -116,11 +116,11 @@ func (v *VM) Writes(unheard model.NodeSet) bool {
 
 // Review brings the Standing up to date with the configuration. It must come before Reconcile.
 func (v *VM) Review(o Outlook) {
-	s := &v.standing
+	s := &v.copyTrust
 	if v.behind = o.Behind; v.behind || v.cfg.Gen == 0 || v.cfg.Gen < s.Gen {
 		return // the log has yet to catch up
 	}
-	if *s == (Standing{}) {
+	if *s == (CopyTrust{}) {
 		return
 	}
 	if v.cfg.Gen.Era() != s.Gen.Era() && o.Overrider != v.Self {
@@ -147,8 +147,8 @@ func (v *VM) Review(o Outlook) {
 	if s.InSync = v.cfg.InSync; s.Unheard.Empty() && !s.Overrode {
 		s.InSync = 0
 	}
-	if *s == (Standing{Gen: s.Gen}) || s.Trust != Diverged && !v.cfg.Hosts().Has(v.Self) {
-		*s = Standing{}
+	if *s == (CopyTrust{Gen: s.Gen}) || s.Trust != Diverged && !v.cfg.Hosts().Has(v.Self) {
+		*s = CopyTrust{}
 	}
 }
 
@@ -157,7 +157,7 @@ func (v *VM) Review(o Outlook) {
 // A copy that was not in sync counts too, be it detached, half resynced or a recovery copy. Those that had every write may be gone
 // for good, and the gate would take an operator's earlier choice for consent to the loss of writes that were made after it.
 func (v *VM) replaced() bool {
-	before, now := v.standing.InSync, v.cfg.InSync
+	before, now := v.copyTrust.InSync, v.cfg.InSync
 	switch {
 	case planted.On(planted.RivalOverwritten), v.isPrimary() && now.Has(v.Self):
 		return false
@@ -170,12 +170,12 @@ func (v *VM) replaced() bool {
 // undecided reports whether the recovery copy here has writes that the VM lacks since an override, and may still get back (see defers).
 // The copy has diverged if a stream is to overwrite it before that.
 func (v *VM) undecided() bool {
-	return !v.standing.Unheard.Empty() && v.standing.Gen.Era() < v.cfg.Gen.Era()
+	return !v.copyTrust.Unheard.Empty() && v.copyTrust.Gen.Era() < v.cfg.Gen.Era()
 }
 
 // reviewOverride looks whether the other home's copy has turned out to agree, or has taken the place of this one.
 func (v *VM) reviewOverride() {
-	s := &v.standing
+	s := &v.copyTrust
 	if s.Wrote && !v.isPrimary() && !v.cfg.InSync.Has(v.Self) && v.cfg.Homes.Has(v.Self) {
 		// A copy that was in sync has every write that was acknowledged here (R4). Its host may take over before it has reported.
 		if s.Wrote = false; v.cfg.InSync&^s.InSync != 0 {
@@ -189,8 +189,8 @@ func (v *VM) reviewOverride() {
 }
 
 func (v *VM) diverge() {
-	if v.standing.Trust != Diverged {
-		v.standing.Trust, v.standing.Gen = Diverged, v.cfg.Gen
+	if v.copyTrust.Trust != Diverged {
+		v.copyTrust.Trust, v.copyTrust.Gen = Diverged, v.cfg.Gen
 		v.divergedAt, v.saidDiverged = 0, false
 		v.partner.tellSoon()
 	}
@@ -199,7 +199,7 @@ func (v *VM) diverge() {
 // setAside keeps the copy here out of use while nobody knows its age, or while it has diverged. It reports whether it does.
 func (v *VM) setAside() bool {
 	switch {
-	case v.standing.Trust == Diverged:
+	case v.copyTrust.Trust == Diverged:
 		v.keepDiverged()
 	case !v.behind || v.cfg.Shared || v.HasInstance():
 		return false
@@ -241,7 +241,7 @@ func (v *VM) keepDiverged() {
 // It first hears the other home, if that is there: a majority may have run the VM meanwhile. That history goes on if
 // nothing was written here, or if its guest still runs. What was written here is then kept as diverged.
 func (v *VM) defers() bool {
-	if !v.standing.Overrode || v.partner.peer().Silent {
+	if !v.copyTrust.Overrode || v.partner.peer().Silent {
 		return false
 	}
 	flags, known := v.partner.reported()
@@ -250,7 +250,7 @@ func (v *VM) defers() bool {
 		v.lookAgain(patience)
 		return v.now() < patience
 	}
-	if !flags.Has(model.FlagLost) || v.standing.Wrote && !flags.Has(model.FlagInstance) {
+	if !flags.Has(model.FlagLost) || v.copyTrust.Wrote && !flags.Has(model.FlagInstance) {
 		return false
 	}
 	v.proposal.make(pool.Change{Kind: pool.KindStart, Node: v.partner.home, Override: true})
@@ -259,7 +259,7 @@ func (v *VM) defers() bool {
 
 // divergence returns what a report to the other home says about a diverged copy, on either side.
 func (v *VM) divergence() (flags model.Flags) {
-	if v.standing.Trust == Diverged {
+	if v.copyTrust.Trust == Diverged {
 		flags |= model.FlagLost | model.FlagCannotRun
 	}
 	if v.partner.report.flags.Has(model.FlagLost) && v.cfg.Off && !v.HasInstance() {
@@ -270,7 +270,7 @@ func (v *VM) divergence() (flags model.Flags) {
 
 // Diverged returns the hosts of which this one knows that they keep a diverged copy of the VM.
 func (v *VM) Diverged() (hosts model.NodeSet) {
-	if v.standing.Trust == Diverged || v.kept {
+	if v.copyTrust.Trust == Diverged || v.kept {
 		hosts = hosts.With(v.Self)
 	}
 	if v.partner.report.flags.Has(model.FlagLost) {
@@ -281,7 +281,7 @@ func (v *VM) Diverged() (hosts model.NodeSet) {
 
 // Discard gives up the diverged copy here, at an operator's order.
 func (v *VM) Discard() {
-	v.standing.Trust, v.kept, v.keptOld = Unrelated, false, false
+	v.copyTrust.Trust, v.kept, v.keptOld = Unrelated, false, false
 	v.notify(model.NoticeDiscarded, v.Self).Gen = v.cfg.Gen
 	v.partner.tellSoon()
 }
@@ -289,7 +289,7 @@ func (v *VM) Discard() {
 // ChosenAfterDiverging reports whether the VM is to go on from the diverged copy here. It is opened with FlagLost because it may differ
 // from the other one anywhere, but has lost nothing.
 func (v *VM) ChosenAfterDiverging() bool {
-	return v.standing.Trust == Unrelated && v.cfg.InSync == model.Nodes(v.Self)
+	return v.copyTrust.Trust == Unrelated && v.cfg.InSync == model.Nodes(v.Self)
 }
 
 // OnlyCopyStale reports whether the VM waits for an operator, because the copy here is the only one in sync and may
@@ -305,5 +305,5 @@ func (v *VM) OnlyCopyStale() bool {
 // StaleWhileOff reports whether the VM is off, and the log counts the copy here as in sync although it may lack what it had called
 // durable. The next start corrects the log.
 func (v *VM) StaleWhileOff() bool {
-	return v.cfg.Off && v.cfg.InSync.Has(v.Self) && (v.standing.Trust == Stale || v.disk.lacks)
+	return v.cfg.Off && v.cfg.InSync.Has(v.Self) && (v.copyTrust.Trust == Stale || v.disk.lacks)
 }

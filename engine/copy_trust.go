@@ -13,14 +13,14 @@ import (
 	"holdfast/engine/vm"
 )
 
-// standings is the node's part in knowing how far its copies can be trusted; vm.Standing has the rules. What has to
+// copyTrusts is the node's part in knowing how far its copies can be trusted; vm.Standing has the rules. What has to
 // survive a crash is stored as the note of the control log:
 //
 //	note     = version behind standing…
 //	standing = vm trust gen unheard in-sync overrode bits
 //
 // All are base-128 varints. The note is empty if the log is not behind and every standing is zero.
-type standings struct {
+type copyTrusts struct {
 	behind   bool          // the log went back, and has not caught up
 	recalled []recalled    // from the note, until the log has been replayed
 	heardIn  model.NodeSet // the members that were heard in this life, in the era
@@ -31,7 +31,7 @@ type standings struct {
 
 type recalled struct {
 	id model.VMID
-	vm.Standing
+	vm.CopyTrust
 }
 
 const noteVersion = 1
@@ -72,7 +72,7 @@ func (n *Node) heardAt(id model.NodeID, pos model.Position) {
 // one of them is told to decide alone, that copy may diverge.
 func (n *Node) Unheard() (hosts model.NodeSet) {
 	for _, t := range n.vms {
-		hosts |= t.Standing().Unheard
+		hosts |= t.CopyTrust().Unheard
 	}
 	return hosts
 }
@@ -122,7 +122,7 @@ func (n *Node) CopyUnusable(id model.VMID) bool {
 }
 
 // beforeWrite has a write to the VM's copy wait until the VM's standing is durable, if the write changes that.
-func (n *Node) beforeWrite(t *tenant) {
+func (n *Node) beforeWrite(t *vmEntry) {
 	if t.Writes(n.unheard()) {
 		n.writeNote()
 		t.decided = unnumbered
@@ -191,11 +191,11 @@ func (n *Node) review() (changed bool) {
 		if !t.stale {
 			continue
 		}
-		if gen := t.Standing().Gen; gen != 0 && gen <= n.pool.Past(t.ID()) {
-			t.Recall(vm.Standing{}) // of a VM that was forgotten
+		if gen := t.CopyTrust().Gen; gen != 0 && gen <= n.pool.Past(t.ID()) {
+			t.Recall(vm.CopyTrust{}) // of a VM that was forgotten
 		}
 		t.Review(outlook)
-		changed = changed || t.Standing() != t.noted
+		changed = changed || t.CopyTrust() != t.noted
 	}
 	if changed {
 		n.writeNote()
@@ -223,8 +223,8 @@ const (
 func (n *Node) writeNote() {
 	var list []byte
 	for _, t := range n.vms {
-		t.noted = t.Standing()
-		if s := &t.noted; *s != (vm.Standing{}) {
+		t.noted = t.CopyTrust()
+		if s := &t.noted; *s != (vm.CopyTrust{}) {
 			list = appendNumbers(list, uint64(t.ID()), uint64(s.Trust), uint64(s.Gen), uint64(s.Unheard), uint64(s.InSync),
 				protowire.EncodeBool(s.Overrode), wroteBit*protowire.EncodeBool(s.Wrote)|unconfirmedBit*protowire.EncodeBool(s.Unconfirmed))
 		}
@@ -234,7 +234,7 @@ func (n *Node) writeNote() {
 		note = append(appendNumbers(nil, noteVersion, protowire.EncodeBool(n.behind)), list...)
 	}
 	n.log.SetNote(note)
-	n.logBusy, n.rely.newest = true, unnumbered
+	n.logBusy, n.dependency.newest = true, unnumbered
 }
 
 func appendNumbers(b []byte, numbers ...uint64) []byte {
@@ -269,7 +269,7 @@ func (n *Node) readNote(note []byte) error {
 		if id == 0 || uint64(id) != f[0] || n.vm(id) != nil || f[1] > uint64(vm.Unrelated) {
 			return fmt.Errorf("the note about copies has trust %d for VM %d", f[1], f[0])
 		}
-		n.recalled = append(n.recalled, recalled{id, vm.Standing{
+		n.recalled = append(n.recalled, recalled{id, vm.CopyTrust{
 			Trust: vm.Trust(f[1]), Gen: model.Gen(f[2]), Unheard: model.NodeSet(f[3]), InSync: model.NodeSet(f[4]),
 			Overrode: f[5] != 0, Wrote: f[6]&wroteBit != 0, Unconfirmed: f[6]&unconfirmedBit != 0,
 		}})
@@ -279,11 +279,11 @@ func (n *Node) readNote(note []byte) error {
 }
 
 // recall gives a VM its stored standing. While the log is replayed, an earlier VM of the same number may come and go.
-func (n *Node) recall(t *tenant) {
+func (n *Node) recall(t *vmEntry) {
 	for _, r := range n.recalled {
 		if r.id == t.ID() {
-			t.Recall(r.Standing)
-			t.noted = r.Standing
+			t.Recall(r.CopyTrust)
+			t.noted = r.CopyTrust
 		}
 	}
 }

@@ -7,10 +7,10 @@ import (
 	"holdfast/engine/model"
 )
 
-// hearing is how well a peer is heard on one link. It has one bit for each of the last 32 heartbeats that were due: 1
+// linkQuality is how well a peer is heard on one link. It has one bit for each of the last 32 heartbeats that were due: 1
 // if it did not come in time. A link that is silent for longer is down, which link.up says. A bad link works, but loses
 // so much that anything which needs several messages in a row takes too long.
-type hearing struct {
+type linkQuality struct {
 	missed uint32
 	bad    bool
 }
@@ -23,7 +23,7 @@ const (
 
 // beat takes that a heartbeat came after a silence, where one is due every so often. What is silent for patience is down: that counts as one outage,
 // however long it was.
-func (h *hearing) beat(silence, every, patience time.Duration) {
+func (h *linkQuality) beat(silence, every, patience time.Duration) {
 	due := min(silence+every/2, patience) / every
 	if due <= 0 {
 		return

@@ -9,7 +9,7 @@ import (
 
 func TestHearing(t *testing.T) {
 	const every, patience = 100 * time.Millisecond, 400 * time.Millisecond
-	var h hearing
+	var h linkQuality
 	beats := func(n int, silence time.Duration) {
 		for range n {
 			h.beat(silence, every, patience)

@@ -5,7 +5,7 @@ import (
 	"holdfast/engine/pool"
 )
 
-// reliance is what effects rely on: the records of this life which hold the decisions of the log that led to them. A decision
+// durabilityDependency is what effects rely on: the records of this life which hold the decisions of the log that led to them. A decision
 // may count this member's own entry, and the next life has to know it as soon as it had a consequence.
 //
 // A decision about one VM has consequences for that VM alone, and an override for every VM. No VM waits for any other
@@ -18,7 +18,7 @@ import (
 // is durable.
 //
 // What a VM does between decisions relies on nothing new, so it does not wait for the system disk.
-type reliance struct {
+type durabilityDependency struct {
 	newest uint64 // of any decision
 	all    uint64 // of one that is about every VM
 	lease  uint64 // of a renewal of this host's lease
@@ -27,14 +27,14 @@ type reliance struct {
 // unnumbered stands for the number of a record that is not known before the log is drained.
 const unnumbered = ^uint64(0)
 
-// relyOn notes that what follows for those whom cmd is about relies on the record of that decision.
-func (n *Node) relyOn(change *pool.Change) {
-	n.rely.newest = unnumbered
+// dependOn notes that what follows for those whom cmd is about relies on the record of that decision.
+func (n *Node) dependOn(change *pool.Change) {
+	n.dependency.newest = unnumbered
 	switch t := n.vm(change.VM); {
 	case change.Kind == pool.KindRenew:
-		n.rely.lease = unnumbered
+		n.dependency.lease = unnumbered
 	case change.Kind == pool.KindOverride:
-		n.rely.all = unnumbered
+		n.dependency.all = unnumbered
 	case t != nil:
 		t.decided = unnumbered
 	}
@@ -42,11 +42,11 @@ func (n *Node) relyOn(change *pool.Change) {
 
 // settleReliance puts in the number of the record that holds what was decided since the last call.
 func (n *Node) settleReliance() {
-	if n.rely.newest != unnumbered {
+	if n.dependency.newest != unnumbered {
 		return
 	}
 	record, _ := n.log.Records()
-	for _, number := range []*uint64{&n.rely.newest, &n.rely.all, &n.rely.lease} {
+	for _, number := range []*uint64{&n.dependency.newest, &n.dependency.all, &n.dependency.lease} {
 		if *number == unnumbered {
 			*number = record
 		}
@@ -58,21 +58,21 @@ func (n *Node) settleReliance() {
 	}
 }
 
-// Relies returns the number of the record on which the effects of the VM rely at present; 0: none of this life.
-func (n *Node) Relies(vm model.VMID) uint64 {
+// DependsOn returns the number of the record on which the effects of the VM rely at present; 0: none of this life.
+func (n *Node) DependsOn(vm model.VMID) uint64 {
 	t := n.vm(vm)
 	switch {
 	case t == nil:
-		return n.rely.newest
+		return n.dependency.newest
 	case t.Config().Shared:
-		return max(t.decided, n.rely.all, n.rely.lease)
+		return max(t.decided, n.dependency.all, n.dependency.lease)
 	default:
-		return max(t.decided, n.rely.all)
+		return max(t.decided, n.dependency.all)
 	}
 }
 
-// relies returns what an effect of this node relies on, besides what the log said of it.
-func (n *Node) relies(e *model.Effect) uint64 {
+// dependencyOf returns what an effect of this node relies on, besides what the log said of it.
+func (n *Node) dependencyOf(e *model.Effect) uint64 {
 	switch {
 	case e.Kind == model.EffectWake || e.Kind == model.EffectPersist:
 		return 0
@@ -81,12 +81,12 @@ func (n *Node) relies(e *model.Effect) uint64 {
 	case e.Kind == model.EffectSend && e.Message.Kind == model.MsgControl:
 		// A proposal may take it for granted that what came before it was done. The rest would not have to wait, but
 		// shares the sync then, and a slow disk does fewer of them.
-		return n.rely.newest
+		return n.dependency.newest
 	case e.Kind == model.EffectWatchdogNext || e.Kind == model.EffectWatchdogKeep || e.Kind == model.EffectWatchdogOff:
-		return max(n.rely.all, n.rely.lease)
+		return max(n.dependency.all, n.dependency.lease)
 	case e.VM == 0:
-		return n.rely.newest // what people and other members are told of orders, of members and of faults
+		return n.dependency.newest // what people and other members are told of orders, of members and of faults
 	default:
-		return n.Relies(e.VM)
+		return n.DependsOn(e.VM)
 	}
 }

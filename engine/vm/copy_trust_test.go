@@ -41,7 +41,7 @@ func TestSplitBrainKeepsEveryCopyWithItsWrites(t *testing.T) {
 
 			v.cfg.Gen, v.cfg.Primary, v.cfg.InSync = v.cfg.Gen.In(9), c.now.First(), c.now
 			v.Review(Outlook{Overrider: overrider})
-			require.Equal(t, c.want, v.Standing().Trust)
+			require.Equal(t, c.want, v.CopyTrust().Trust)
 			require.False(t, v.undecided())
 		})
 	}
@@ -63,12 +63,12 @@ func TestRecoveryCopyAfterSplitBrain(t *testing.T) {
 		runsOn(2, v.cfg.Gen.In(9))
 		open := model.Message{Kind: model.MsgShipOpen, From: 2, Gen: v.cfg.Gen + 1, Epoch: 4}
 		require.False(t, v.admitsStream(&open), "the log here is behind")
-		require.Equal(t, Trusted, v.Standing().Trust)
+		require.Equal(t, Trusted, v.CopyTrust().Trust)
 
 		runsOn(source, open.Gen)
 		open.From = source
 		require.Equal(t, want == Trusted, v.admitsStream(&open))
-		require.Equal(t, want, v.Standing().Trust)
+		require.Equal(t, want, v.CopyTrust().Trust)
 	}
 }
 
@@ -92,12 +92,12 @@ func TestTakeoverAfterOverride(t *testing.T) {
 			v.cfg.Gen, v.cfg.InSync = v.cfg.Gen.In(1)+1, c.atTakeover
 			v.Review(Outlook{Overrider: 1})
 			v.Writes(0)
-			require.True(t, v.Standing().Wrote)
+			require.True(t, v.CopyTrust().Wrote)
 
 			v.cfg.Gen, v.cfg.Primary, v.cfg.InSync = v.cfg.Gen+1, 2, model.Nodes(2)
 			v.Review(Outlook{Overrider: 1})
-			require.Equal(t, c.want, v.Standing().Trust)
-			require.False(t, v.Standing().Wrote)
+			require.Equal(t, c.want, v.CopyTrust().Trust)
+			require.False(t, v.CopyTrust().Wrote)
 		})
 	}
 }

@@ -9,12 +9,12 @@ import (
 	"holdfast/engine/vm"
 )
 
-// roster holds a node's VMs. It keeps what every step asks of all of them together, and updates that for the VMs that
+// vmTable holds a node's VMs. It keeps what every step asks of all of them together, and updates that for the VMs that
 // the step touched. So a step does not cost more because of VMs that it has nothing to do with.
-type roster struct {
-	vms     []*tenant           // ascending VMID
+type vmTable struct {
+	vms     []*vmEntry          // ascending VMID
 	due     []model.Time        // by index in vms: when it has to be woken
-	touched []*tenant           // those of which due and needs may be out of date
+	touched []*vmEntry          // those of which due and needs may be out of date
 	needs   vm.Needs            // of all
 	erased  map[model.VMID]bool // the VMs whose copy this life has had erased
 	dropped bool                // a VM is not at home here any more
@@ -25,8 +25,8 @@ type roster struct {
 	leaseUnused bool // a VM on shared storage was forgotten, and nothing of it is left here
 }
 
-// tenant is a VM in the roster.
-type tenant struct {
+// vmEntry is a VM in the roster.
+type vmEntry struct {
 	*vm.VM
 	caller  caller   // who waits for the answer to the order that the VM carries out
 	decided uint64   // number of the record that holds its newest decision
@@ -37,23 +37,23 @@ type tenant struct {
 
 	share share
 
-	noted vm.Standing // as the log's note has it
+	noted vm.CopyTrust // as the log's note has it
 }
 
 // vm returns the VM with the given id, or nil.
-func (r *roster) vm(id model.VMID) *tenant {
+func (r *vmTable) vm(id model.VMID) *vmEntry {
 	if at, ok := r.find(id); ok {
 		return r.vms[at]
 	}
 	return nil
 }
 
-func (r *roster) find(id model.VMID) (at int, ok bool) {
-	return slices.BinarySearchFunc(r.vms, id, func(t *tenant, id model.VMID) int { return cmp.Compare(t.ID(), id) })
+func (r *vmTable) find(id model.VMID) (at int, ok bool) {
+	return slices.BinarySearchFunc(r.vms, id, func(t *vmEntry, id model.VMID) int { return cmp.Compare(t.ID(), id) })
 }
 
-func (n *Node) addVM(id model.VMID) *tenant {
-	t := &tenant{VM: vm.New(id, host{n}, n.settings)}
+func (n *Node) addVM(id model.VMID) *vmEntry {
+	t := &vmEntry{VM: vm.New(id, host{n}, n.settings)}
 	t.Exclude(n.governor.limits[id].unfit)
 	at, _ := n.find(id)
 	n.vms, n.due = slices.Insert(n.vms, at, t), slices.Insert(n.due, at, model.Never)
@@ -64,15 +64,15 @@ func (n *Node) addVM(id model.VMID) *tenant {
 }
 
 // renumber notes where each VM is in the list.
-func (r *roster) renumber() {
+func (r *vmTable) renumber() {
 	for i, t := range r.vms {
 		t.index = i
 	}
 }
 
 // keepIf forgets the VMs for which it is false.
-func (r *roster) keepIf(of func(*tenant) bool) {
-	r.vms = slices.DeleteFunc(r.vms, func(t *tenant) bool { return !of(t) })
+func (r *vmTable) keepIf(of func(*vmEntry) bool) {
+	r.vms = slices.DeleteFunc(r.vms, func(t *vmEntry) bool { return !of(t) })
 	r.due, r.shrunk = r.due[:len(r.vms)], true
 	r.renumber()
 	r.needs, r.touched = vm.Needs{}, r.touched[:0]
@@ -83,7 +83,7 @@ func (r *roster) keepIf(of func(*tenant) bool) {
 }
 
 // list has what is kept of the VM brought up to date at the end of the step.
-func (r *roster) list(t *tenant) {
+func (r *vmTable) list(t *vmEntry) {
 	if !t.listed {
 		t.listed = true
 		r.touched = append(r.touched, t)
@@ -91,19 +91,19 @@ func (r *roster) list(t *tenant) {
 }
 
 // touch has the VM reconciled.
-func (r *roster) touch(t *tenant) {
+func (r *vmTable) touch(t *vmEntry) {
 	t.stale = true
 	r.list(t)
 }
 
-func (r *roster) touchAll() {
+func (r *vmTable) touchAll() {
 	for _, t := range r.vms {
 		r.touch(t)
 	}
 }
 
 // happened has the VM reconciled if something changed that it has to decide about.
-func (r *roster) happened(t *tenant, changed bool) {
+func (r *vmTable) happened(t *vmEntry, changed bool) {
 	if changed {
 		r.touch(t)
 	} else {
@@ -112,7 +112,7 @@ func (r *roster) happened(t *tenant, changed bool) {
 }
 
 // stales returns the VMs among which all are that have to be reconciled, in their order.
-func (r *roster) stales() []*tenant {
+func (r *vmTable) stales() []*vmEntry {
 	if len(r.touched) > 1 {
 		return r.vms
 	}
@@ -120,7 +120,7 @@ func (r *roster) stales() []*tenant {
 }
 
 // recount brings what the VMs need of the lease up to date.
-func (r *roster) recount() {
+func (r *vmTable) recount() {
 	for _, t := range r.touched {
 		is := t.Needs()
 		r.needs.Home += is.Home - t.counted.Home
@@ -131,7 +131,7 @@ func (r *roster) recount() {
 }
 
 // endStep accounts for what the step touched: what was touched is up to date, but for what is to be reconciled in the next step.
-func (r *roster) endStep() {
+func (r *vmTable) endStep() {
 	rest := r.touched[:0]
 	for _, t := range r.touched {
 		r.due[t.index] = t.NextWake()
@@ -143,7 +143,7 @@ func (r *roster) endStep() {
 }
 
 // nextWake returns when the first VM has to be woken.
-func (r *roster) nextWake() model.Time {
+func (r *vmTable) nextWake() model.Time {
 	at := model.Never
 	for _, t := range r.due {
 		at = min(at, t)
@@ -169,7 +169,7 @@ func (n *Node) letGo() {
 			if needs := t.Needs(); needs.Home > 0 && needs.Risk == 0 {
 				n.leaseUnused = true
 			}
-			n.keepIf(func(other *tenant) bool { return other != t })
+			n.keepIf(func(other *vmEntry) bool { return other != t })
 		}
 		if n.incarnation != 0 && !n.cfg.Passive && n.past[p.VM] < p.Gen {
 			if n.past == nil {
@@ -183,7 +183,7 @@ func (n *Node) letGo() {
 }
 
 // forgotten reports whether the VM, as this host knows it, is not the pool's any more. Another one may have its number by now.
-func (n *Node) forgotten(t *tenant) bool {
+func (n *Node) forgotten(t *vmEntry) bool {
 	gen := t.Config().Gen
 	return gen != 0 && gen <= n.pool.Past(t.ID())
 }
@@ -194,7 +194,7 @@ func (n *Node) sweep() {
 		return
 	}
 	n.dropped = false
-	n.keepIf(func(t *tenant) bool {
+	n.keepIf(func(t *vmEntry) bool {
 		cfg, needs := t.Config(), t.Needs()
 		if cfg.Gen == 0 || cfg.Hosts().Has(n.cfg.ID) || t.HasInstance() || n.keepsCopy(t) || needs.Risk > 0 {
 			return true

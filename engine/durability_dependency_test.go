@@ -18,13 +18,13 @@ func TestOnlyThoseWaitWhomADecisionIsAbout(t *testing.T) {
 	r.run(3 * time.Second)
 	moved := func(o model.Command) (vms []model.VMID) {
 		node := r.members[1].node
-		before := []uint64{node.Relies(1), node.Relies(2)}
+		before := []uint64{node.DependsOn(1), node.DependsOn(2)}
 		applied := node.Pool().Applied()
 		r.submit(1, o)
 		r.run(time.Second)
 		require.Greater(t, node.Pool().Applied(), applied, "%v was not decided", o.Kind)
 		for i, number := range before {
-			if vm := model.VMID(i + 1); node.Relies(vm) != number {
+			if vm := model.VMID(i + 1); node.DependsOn(vm) != number {
 				vms = append(vms, vm)
 			}
 		}

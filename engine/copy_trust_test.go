@@ -30,8 +30,8 @@ func TestStoredNote(t *testing.T) {
 	n := emptyHost(t)
 	require.NoError(t, n.readNote(stored))
 	require.True(t, n.behind)
-	require.Equal(t, vm.Standing{Trust: vm.Diverged, Gen: 9}, n.vm(7).Standing())
-	require.Equal(t, vm.Standing{Gen: 300, Unheard: 4, InSync: 2, Overrode: true, Wrote: true}, n.vm(8).Standing())
+	require.Equal(t, vm.CopyTrust{Trust: vm.Diverged, Gen: 9}, n.vm(7).CopyTrust())
+	require.Equal(t, vm.CopyTrust{Gen: 300, Unheard: 4, InSync: 2, Overrode: true, Wrote: true}, n.vm(8).CopyTrust())
 	n.writeNote()
 	require.Equal(t, stored, n.log.Note())
 }
