@@ -89,9 +89,9 @@ type Timing struct {
 	// RehomeAfter is how long a VM's second home may be of no use. Then another host becomes its second home and gets a
 	// whole copy. Default 5 min: longer than a host takes to boot.
 	RehomeAfter time.Duration
-	// MendAfter is how long a policy has to be broken, or the loads of hosts out of balance, before a VM is
+	// RepairAfter is how long a policy has to be broken, or the loads of hosts out of balance, before a VM is
 	// moved for it. Default 30 s. Short: copies are made for what would have passed by itself.
-	MendAfter time.Duration
+	RepairAfter time.Duration
 	// VoterLostAfter is how long a voter may not be heard before another member votes in its place. Default 1 min. A
 	// replacement costs only a few entries of the log. If the time is too short, a pool that falls apart slowly ends
 	// with all voters on one side.
@@ -112,7 +112,7 @@ func DefaultTiming() Timing {
 		PromoteWait: 200 * time.Millisecond, ColdStartAfter: 5 * time.Second,
 		ProposeEvery: 150 * time.Millisecond, ReportEvery: time.Second,
 		RepairEvery: 500 * time.Millisecond, HangAfter: 5 * time.Second, MTBF: 5 * time.Second,
-		RehomeAfter: 5 * time.Minute, MendAfter: 30 * time.Second, VoterLostAfter: time.Minute, Far: 10,
+		RehomeAfter: 5 * time.Minute, RepairAfter: 30 * time.Second, VoterLostAfter: time.Minute, Far: 10,
 	}
 }
 
@@ -146,8 +146,8 @@ func (c *Config) Validate() error {
 		return fmt.Errorf("%w: MTBF is %v; it must not be negative", ErrConfig, t.MTBF)
 	case t.HangAfter <= 0 || t.ShutdownAfter < 0:
 		return fmt.Errorf("%w: HangAfter %v must be positive, and ShutdownAfter %v not negative", ErrConfig, t.HangAfter, t.ShutdownAfter)
-	case t.RehomeAfter <= 0 || t.VoterLostAfter <= 0 || t.MendAfter <= 0:
-		return fmt.Errorf("%w: RehomeAfter %v, VoterLostAfter %v and MendAfter %v must be positive", ErrConfig, t.RehomeAfter, t.VoterLostAfter, t.MendAfter)
+	case t.RehomeAfter <= 0 || t.VoterLostAfter <= 0 || t.RepairAfter <= 0:
+		return fmt.Errorf("%w: RehomeAfter %v, VoterLostAfter %v and MendAfter %v must be positive", ErrConfig, t.RehomeAfter, t.VoterLostAfter, t.RepairAfter)
 	case t.Far < 1 || t.Far > maxFar:
 		return fmt.Errorf("%w: Far is %d, want 1 to %d", ErrConfig, t.Far, maxFar)
 	case c.Voters != 0 && c.Voters != 3 && c.Voters != 5:

@@ -53,7 +53,7 @@ func (n *Node) govern() {
 	if move := view.Plan(n.able()); move != g.move {
 		g.move, g.since = move, n.now
 	}
-	due := n.now >= g.since.Add(n.cfg.Timing.MendAfter)
+	due := n.now >= g.since.Add(n.cfg.Timing.RepairAfter)
 	for _, t := range n.vms {
 		if t.Govern(g.move, due) {
 			n.touch(t)

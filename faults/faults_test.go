@@ -311,12 +311,12 @@ func FuzzParse(f *testing.F) {
 
 // Every kind is known as one that mends or as one that does not.
 func TestMends(t *testing.T) {
-	var mends []Kind
+	var repairs []Kind
 	for _, k := range Kinds() {
-		if k.Mends() {
-			mends = append(mends, k)
+		if k.Repairs() {
+			repairs = append(repairs, k)
 		}
 	}
-	require.Equal(t, []Kind{PowerOn, Thaw, ContinueDaemon, Heal, NICUp, HealAll, DiskHeal, Resume, ClearFaults, StartVM}, mends)
+	require.Equal(t, []Kind{PowerOn, Thaw, ContinueDaemon, Heal, NICUp, HealAll, DiskHeal, Resume, ClearFaults, StartVM}, repairs)
 	require.Len(t, Kinds(), 72, "there is a new kind: say in Mends whether it only ends others, and then change this number")
 }

@@ -169,8 +169,8 @@ func (k Kind) Lasts() bool {
 // is connected to the management network only.
 func (k Kind) HostsOnly() bool { return table[k].hostsOnly }
 
-// Mends reports whether the kind only ends faults and begins none.
-func (k Kind) Mends() bool {
+// Repairs reports whether the kind only ends faults and begins none.
+func (k Kind) Repairs() bool {
 	switch k {
 	case PowerOn, Thaw, ContinueDaemon, Heal, NICUp, HealAll, DiskHeal, Resume, ClearFaults, StartVM:
 		return true
@@ -179,7 +179,7 @@ func (k Kind) Mends() bool {
 }
 
 // Breaks reports whether the kind is a fault in the strict sense: it neither mends, nor is it an order, nor harmless by itself.
-func (k Kind) Breaks() bool { return !k.Mends() && k.Class() != ClassOperator && k != SaveDisk }
+func (k Kind) Breaks() bool { return !k.Repairs() && k.Class() != ClassOperator && k != SaveDisk }
 
 // OnSystem reports whether the kind can hit a member's own disk, with SystemDisk in place of a VM.
 func (k Kind) OnSystem() bool {

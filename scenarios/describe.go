@@ -124,7 +124,7 @@ func (r *run) cause(last, on time.Duration) time.Duration {
 	at := time.Duration(-1)
 	for i, m := range r.marks {
 		switch t := m.At.Duration(); {
-		case r.kinds[i].Mends() || t > on:
+		case r.kinds[i].Repairs() || t > on:
 		case r.kinds[i] == faults.StopVM || r.kinds[i] == faults.ShutDownVM:
 			at = -1
 		case t <= last || at <= last:

@@ -104,7 +104,7 @@ func Timing(s *script.Script) sim.Timing {
 	t.Engine.HangAfter = s.Value(script.SettingHangAfter)
 	t.Engine.RehomeAfter = s.Value(script.SettingRehomeAfter)
 	t.Engine.VoterLostAfter = s.Value(script.SettingVoterLostAfter)
-	t.Engine.MendAfter = s.Value(script.SettingMendAfter)
+	t.Engine.RepairAfter = s.Value(script.SettingMendAfter)
 	t.Lease.Timeout = s.Value(script.SettingLeaseTimeout)
 	t.Lease.Every = t.Lease.Timeout / 4
 	t.IOTimeout = s.Value(script.SettingIOTimeout)

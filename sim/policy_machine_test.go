@@ -23,7 +23,7 @@ const (
 func newGovernedMachine(t require.TestingT, seed uint64) *poolMachine {
 	m := &poolMachine{}
 	o := Options{Seed: seed, Hosts: []string{"a", "b", "c", "d"}, Timing: DefaultTiming()}
-	o.Timing.Engine.MendAfter, o.Timing.Engine.RehomeAfter = 300*time.Millisecond, time.Second
+	o.Timing.Engine.RepairAfter, o.Timing.Engine.RehomeAfter = 300*time.Millisecond, time.Second
 	for id := model.NodeID(1); id <= governedHosts; id++ {
 		o.Policies = append(o.Policies, statement(id, 0, model.Policy{Kind: model.PolicyHost, Site: model.Site(id+1) / 2, Memory: 3072}))
 	}

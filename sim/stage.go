@@ -43,7 +43,7 @@ const (
 	// The following are for those who watch; no script can wait for them.
 	StageAdopted      // a daemon took over an instance that an earlier life of it had left
 	StageLaunchFailed // the toolstack could not create an instance
-	StageMended       // data that the other copy had is written over a bad block
+	StageRepaired     // data that the other copy had is written over a bad block
 	StageOverlapped   // the guest is suspended for a checkpoint that was asked for while the one before was unacknowledged
 )
 

@@ -99,7 +99,7 @@ func (p *place) submitGuest(e *model.Effect) {
 		var att *attachment
 		if e.Flags.Has(model.FlagRemote) { // mend with what the peer read
 			att = p.copies.Take(e.Session, e.ID)
-			p.w.stage(StageMended, p)
+			p.w.stage(StageRepaired, p)
 		} else {
 			att = p.dataOf(e.ID, &e.IO).share()
 		}

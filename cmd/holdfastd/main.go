@@ -87,8 +87,8 @@ func reportCheck(path string) error {
 	return nil
 }
 
-// mending is how long the daemon waits with its end, if systemd starts it anew: what ended it lasts, as a rule, until somebody mends it.
-const mending = 5 * time.Second
+// repairing is how long the daemon waits with its end, if systemd starts it anew: what ended it lasts, as a rule, until somebody mends it.
+const repairing = 5 * time.Second
 
 // rest tells systemd why the daemon ends. One that had worked is started anew at once.
 func rest(ctx context.Context, err error) {
@@ -96,7 +96,7 @@ func rest(ctx context.Context, err error) {
 		return
 	}
 	select {
-	case <-time.After(mending):
+	case <-time.After(repairing):
 	case <-ctx.Done():
 	}
 }

@@ -109,7 +109,7 @@ func (p *Primary) pumpCompare(now model.Time, out *model.Effects) {
 	}
 	p.beginUrgent(now)
 	p.wakeAfter(now, c.at)
-	if now < c.at || c.id != 0 || p.mending() || p.writesTo(c.extent, phaseIssued, phaseDone) {
+	if now < c.at || c.id != 0 || p.repairing() || p.writesTo(c.extent, phaseIssued, phaseDone) {
 		return
 	}
 	c.id, c.void, c.began, c.answered, c.unread, c.unsure, c.seq = p.ops.newID(), false, now, 0, 0, 0, 0
@@ -240,7 +240,7 @@ func (p *Primary) judge(now model.Time, out *model.Effects) {
 	equal := c.unread == 0 && c.sums[local] == c.sums[remote]
 	if c.filledFor == model.NoticeDiffers && equal || c.filledFor == model.NoticeDamaged && c.unread&local == 0 {
 		p.sayWrong(c.filledFor, local, out)
-		p.sayExtent(model.NoticeMended, local, out)
+		p.sayExtent(model.NoticeRepaired, local, out)
 		c.filledFor = 0
 	}
 	if equal && c.confirming == 0 {
@@ -265,13 +265,13 @@ func (p *Primary) judge(now model.Time, out *model.Effects) {
 		if c.unread&local != 0 {
 			c.filledFor = model.NoticeDamaged
 		}
-		p.mendExtent(now, local, true, out)
+		p.repairExtent(now, local, true, out)
 	case c.unread == 0 && c.unsure == local|remote && c.byBlock == local:
 		p.sayWrong(model.NoticeDiffers, remote, out)
 		p.nextExtent(now) // the other host runs a release that would not keep its version
 	case c.unread == 0:
 		p.sayWrong(model.NoticeDiffers, remote, out)
-		p.mendExtent(now, remote, false, out)
+		p.repairExtent(now, remote, false, out)
 	case c.unread == local|remote:
 		p.sayWrong(model.NoticeDamaged, remote, out)
 		p.sayWrong(model.NoticeUnmended, local, out)
@@ -282,7 +282,7 @@ func (p *Primary) judge(now model.Time, out *model.Effects) {
 		p.nextExtent(now)
 	default:
 		p.sayWrong(model.NoticeDamaged, c.unread, out)
-		p.mendExtent(now, c.unread, false, out)
+		p.repairExtent(now, c.unread, false, out)
 	}
 }
 
@@ -321,9 +321,9 @@ func (p *Primary) saySectors(kind model.NoticeKind, where side, first uint64, co
 	notice.Detail = fmt.Sprintf("%d sectors from %d on", count, first)
 }
 
-// mendExtent copies the extent to a copy that stays in sync: a resync of one extent. All writes to it are on both disks, and others wait.
+// repairExtent copies the extent to a copy that stays in sync: a resync of one extent. All writes to it are on both disks, and others wait.
 // fill: it gets only what it does not know to be right.
-func (p *Primary) mendExtent(now model.Time, to side, fill bool, out *model.Effects) {
+func (p *Primary) repairExtent(now model.Time, to side, fill bool, out *model.Effects) {
 	p.resync.target, p.compare.filling = to, fill
 	if to == remote {
 		p.markExtent() // if the copy is given up in the middle, the next resync goes on
@@ -338,38 +338,38 @@ func (p *Primary) markExtent() {
 	p.stamps[x] = p.stamp
 }
 
-// mending reports whether an extent of a copy in sync is being mended.
-func (p *Primary) mending() bool { return p.resync.target != 0 && p.targetState() == InSync }
+// repairing reports whether an extent of a copy in sync is being mended.
+func (p *Primary) repairing() bool { return p.resync.target != 0 && p.targetState() == InSync }
 
-// mended ends that: the extent is right, durably.
-func (p *Primary) mended(now model.Time, out *model.Effects) {
+// repaired ends that: the extent is right, durably.
+func (p *Primary) repaired(now model.Time, out *model.Effects) {
 	if c := &p.compare; c.filling {
 		c.filled, p.resync.target = true, 0 // and the extent is compared again
 		return
 	}
-	p.sayExtent(model.NoticeMended, p.resync.target, out)
+	p.sayExtent(model.NoticeRepaired, p.resync.target, out)
 	p.markExtent() // the copy that found it wrong may have marked it, and forgets that with the others
-	p.endMending(now)
+	p.endRepairing(now)
 }
 
 // unmendable ends it because the other copy cannot read the extent either.
 func (p *Primary) unmendable(now model.Time, out *model.Effects) {
 	if c := &p.compare; c.filling && c.unread == remote { // the local copy can still mend the other one
 		c.filled, c.filledFor = true, 0
-		p.stopMending()
+		p.stopRepairing()
 	} else {
 		p.sayWrong(model.NoticeUnmended, (local|remote)&^p.resync.target, out)
-		p.endMending(now)
+		p.endRepairing(now)
 	}
 	p.settle(now, out)
 }
 
-func (p *Primary) endMending(now model.Time) {
-	p.stopMending()
+func (p *Primary) endRepairing(now model.Time) {
+	p.stopRepairing()
 	p.nextExtent(now)
 }
 
-func (p *Primary) stopMending() {
+func (p *Primary) stopRepairing() {
 	p.resync.free(&p.resync.slots[0])
 	p.resync.target = 0
 }

@@ -139,13 +139,13 @@ func (p *Primary) ReadDone(now model.Time, m *model.Message, out *model.Effects)
 		p.complete(o, true, out)
 	} else {
 		p.complete(o, false, out)
-		p.mend(now, o, out)
+		p.repair(now, o, out)
 	}
 	p.settle(now, out)
 }
 
-// mend rewrites the sectors that the local copy could not read with the answer of the other copy.
-func (p *Primary) mend(now model.Time, o *op, out *model.Effects) {
+// repair rewrites the sectors that the local copy could not read with the answer of the other copy.
+func (p *Primary) repair(now model.Time, o *op, out *model.Effects) {
 	if !o.repair || o.stale || p.localState != InSync || p.localFailed {
 		return
 	}
@@ -190,7 +190,7 @@ func (p *Primary) complete(o *op, failed bool, out *model.Effects) {
 		}
 	case opRepair:
 		if !failed && p.localState == InSync {
-			p.saySectors(model.NoticeMended, local, o.io.Sector, o.io.Count, out)
+			p.saySectors(model.NoticeRepaired, local, o.io.Sector, o.io.Count, out)
 		}
 	case opJoin:
 		p.joined(o, failed)

@@ -146,7 +146,7 @@ func (p *Primary) askExtent(now model.Time, s *copySlot, out *model.Effects) {
 	s.went(now, max(p.cfg.Resend, 2*p.resync.took), p.cfg.IOTimeout)
 	m := out.Send(model.MsgRead, p.partner, p.vm)
 	m.Gen, m.Session, m.ID, m.Count, m.Flags = p.gen, p.session, s.id, s.extent, model.FlagFull
-	if c := &p.compare; p.mending() && c.filling && c.byBlock&remote != 0 {
+	if c := &p.compare; p.repairing() && c.filling && c.byBlock&remote != 0 {
 		m.Flags |= model.FlagUnsure
 	}
 	m.IO = model.IO{ID: s.id, Op: model.OpRead, Sector: uint64(s.extent) * uint64(p.cfg.ExtentSectors), Count: p.cfg.ExtentSectors}
@@ -173,7 +173,7 @@ func (p *Primary) copyDiskDone(now model.Time, id uint64, failed bool, out *mode
 	switch {
 	case s == nil:
 		return false
-	case failed && p.resync.target == remote && p.mending():
+	case failed && p.resync.target == remote && p.repairing():
 		p.unmendable(now, out)
 	case failed && s.parts != nil: // a whole extent can travel with a list of its bad blocks
 		p.missed.markExtentUnverified(s.extent)
@@ -205,7 +205,7 @@ func (p *Primary) copyReadDone(now model.Time, m *model.Message, out *model.Effe
 	switch {
 	case s == nil:
 		return false
-	case m.Flags.Has(model.FlagError) && p.mending():
+	case m.Flags.Has(model.FlagError) && p.repairing():
 		p.unmendable(now, out)
 	case m.Flags.Has(model.FlagError):
 		p.localFailed = true
@@ -213,7 +213,7 @@ func (p *Primary) copyReadDone(now model.Time, m *model.Message, out *model.Effe
 		s.writing = true
 		e := out.Add(model.EffectExtentWrite, p.vm)
 		e.ID, e.Count, e.Session, e.Seq = s.id, s.extent, p.session, model.Seq(s.id)
-		if p.mending() && p.compare.filling {
+		if p.repairing() && p.compare.filling {
 			e.Flags = model.FlagUnsure
 		}
 	}
@@ -245,8 +245,8 @@ func (p *Primary) copied(now model.Time, s *copySlot, out *model.Effects) {
 	}
 	p.adapt(s.cost)
 	p.resync.free(s)
-	if p.mending() {
-		p.mended(now, out)
+	if p.repairing() {
+		p.repaired(now, out)
 	}
 	p.settle(now, out)
 }

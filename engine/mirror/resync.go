@@ -145,7 +145,7 @@ func (r *resync) intentDone(id uint64) bool {
 
 // Progress returns how many extents the present resync has to copy in all and how many are left.
 func (p *Primary) Progress() (total, left int) {
-	if p.resync.target == 0 || p.mending() {
+	if p.resync.target == 0 || p.repairing() {
 		return 0, 0
 	}
 	return p.resync.total, p.resync.dirty.Len()
@@ -384,8 +384,8 @@ func (p *Primary) wakeResync(now model.Time, out *model.Effects) {
 	for s := range r.underWay {
 		deadline := p.working.deadline(s.waitsFor(), s.started, 2*p.cfg.IOTimeout)
 		if now >= deadline {
-			if p.mending() && !s.writing && (r.target == local || !s.sent) {
-				p.endMending(now) // the fault is not that of the copy that is mended
+			if p.repairing() && !s.writing && (r.target == local || !s.sent) {
+				p.endRepairing(now) // the fault is not that of the copy that is mended
 				return
 			}
 			p.giveUpTarget()

@@ -22,7 +22,7 @@ func (s *copySlot) last() uint32 { return s.extent + max(s.run, 1) - 1 }
 // reserveRun extends a slot over the following extents that could get slots of their own now. Writes to them wait from here on.
 func (p *Primary) reserveRun(s *copySlot) {
 	r := &p.resync
-	if p.mending() || s.parts != nil {
+	if p.repairing() || s.parts != nil {
 		return
 	}
 	for s.run = 1; s.run < r.nextRun && p.mayJoinRun(s.extent+s.run); {

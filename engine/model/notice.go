@@ -117,7 +117,7 @@ const (
 	// NoticeMended: it was written anew there from the other copy. NoticeUnmended: that cannot return all of it either.
 	NoticeDamaged
 	NoticeDiffers
-	NoticeMended
+	NoticeRepaired
 	NoticeUnmended
 	// NoticeRebooted: the guest of VM on Node rebooted itself; it is booted there.
 	NoticeRebooted
@@ -150,7 +150,7 @@ var noticeNames = [...]string{
 	NoticeFailedOver: "failed-over", NoticeFailedBack: "failed-back", NoticeTested: "tested", NoticeTestFailed: "test-failed",
 	NoticeDone: "done", NoticeWaits: "waits", NoticeOff: "off", NoticeForgotten: "forgotten", NoticeDocument: "document",
 	NoticeUnwritable: "unwritable",
-	NoticeDamaged:    "damaged", NoticeDiffers: "differs", NoticeMended: "mended", NoticeUnmended: "unmended",
+	NoticeDamaged:    "damaged", NoticeDiffers: "differs", NoticeRepaired: "mended", NoticeUnmended: "unmended",
 	NoticeRebooted: "rebooted", NoticeClone: "clone", NoticeDiverged: "diverged", NoticeDiscarded: "discarded",
 	NoticeMigrating: "migrating", NoticeDropped: "dropped",
 }

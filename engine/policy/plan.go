@@ -46,7 +46,7 @@ func (v *View) Plan(able model.NodeSet) Move {
 	}
 	broken := v.Broken()
 	for _, b := range broken {
-		if m := v.mend(b, able); m.Kind != 0 {
+		if m := v.repair(b, able); m.Kind != 0 {
 			return m
 		}
 	}
@@ -73,8 +73,8 @@ func (v *View) separate(broken []Breach, able model.NodeSet) Move {
 	return Move{}
 }
 
-// mend returns a move that ends a breach, or helps to.
-func (v *View) mend(b Breach, able model.NodeSet) Move {
+// repair returns a move that ends a breach, or helps to.
+func (v *View) repair(b Breach, able model.NodeSet) Move {
 	for i := range v.VMs {
 		p := &v.VMs[i]
 		about := p.VM == b.VM || p.VM == b.Other

@@ -25,11 +25,11 @@ type failingFile struct {
 	fails  func(at int64, bytes int) bool
 }
 
-// failUntilMended makes every access fail, until the returned function is called.
-func (f *failingFile) failUntilMended() (mend func()) {
-	var mended atomic.Bool
-	f.fails = func(int64, int) bool { return !mended.Load() }
-	return func() { mended.Store(true) }
+// failUntilRepaired makes every access fail, until the returned function is called.
+func (f *failingFile) failUntilRepaired() (repair func()) {
+	var repaired atomic.Bool
+	f.fails = func(int64, int) bool { return !repaired.Load() }
+	return func() { repaired.Store(true) }
 }
 
 type failingReads struct {
@@ -135,11 +135,11 @@ func TestOldCopyOutlastsErrorsOfItsComparison(t *testing.T) {
 	} {
 		daemontest.RunVirtual(t, name, func(t *testing.T) {
 			v := newReplacedVM(t, (*cutVM).rot)
-			mend := file.failUntilMended()
+			repair := file.failUntilRepaired()
 			v.B.Devices = file
 			v.B.PowerOn()
 			v.requireOldCopyKept()
-			mend()
+			repair()
 			v.awaitOldCopyDeleted()
 			v.requireToDo()
 		})

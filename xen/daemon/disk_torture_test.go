@@ -177,13 +177,13 @@ func TestDiskTorture(t *testing.T) {
 		}
 		pause(1500)
 		m.do(p, one, other)
-		mended := make(chan struct{})
+		repaired := make(chan struct{})
 		go func() {
 			for again := time.Tick(3 * time.Second); ; {
 				select {
 				case <-again: // a disk that failed in several rounds is out of service until somebody says that it works
 					p.W.Clear()
-				case <-mended:
+				case <-repaired:
 					return
 				}
 			}
@@ -191,7 +191,7 @@ func TestDiskTorture(t *testing.T) {
 		for _, m := range []*daemontest.Member{one, other, p.W} {
 			m.Await(redundant)
 		}
-		close(mended)
+		close(repaired)
 		pause(500)
 		stop()
 		guest.Wait()

@@ -66,7 +66,7 @@ func TestOldCopyRepairsAfterAGrowth(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
 		s := newStalledMove(t, byMoveCopy)
 		s.B.PowerOff()
-		s.mend()
+		s.repair()
 		s.A.Await(isRedundant)
 		succeeds(t, s.A, "grow", "db", "xvda", "3M", "--when-ready")
 		time.Sleep(10 * time.Second)

@@ -16,32 +16,32 @@ import (
 )
 
 // joinUnwritable adds a host that cannot fill a copy until mend is called.
-func joinUnwritable(p *daemontest.Pool, name string) (m *daemontest.Member, mend func()) {
-	var mended atomic.Bool
+func joinUnwritable(p *daemontest.Pool, name string) (m *daemontest.Member, repair func()) {
+	var repaired atomic.Bool
 	m = p.Join(name)
 	m.Stop()
 	m.Devices = hookedDevices(func(path string, _ int64) error {
-		if filepath.Base(path) == "data" && !mended.Load() {
+		if filepath.Base(path) == "data" && !repaired.Load() {
 			return syscall.EIO
 		}
 		return nil
 	})
 	m.Start()
 	hearsAll(m)
-	return m, func() { mended.Store(true) }
+	return m, func() { repaired.Store(true) }
 }
 
 // stalledMove is a VM whose second copy has left b, and does not get to c until mend is called. b lacks the guest's last write.
 type stalledMove struct {
 	*diskGuest
-	C    *daemontest.Member
-	mend func()
+	C      *daemontest.Member
+	repair func()
 }
 
 func newStalledMove(t *testing.T, begin func(*diskGuest)) stalledMove {
 	s := stalledMove{diskGuest: createdGuest(t, "ha")}
 	s.writes(s.A, "A", diskBlocks)
-	s.C, s.mend = joinUnwritable(s.Pool, "c")
+	s.C, s.repair = joinUnwritable(s.Pool, "c")
 	time.Sleep(3 * time.Second)
 	begin(s.diskGuest)
 	s.A.Await(func(s *v1.StatusResponse) bool { return find(s, "db").OtherCopy == "c" })
@@ -100,7 +100,7 @@ func TestOldCopyStaysUntilTheNewOneIsComplete(t *testing.T) {
 			time.Sleep(5 * time.Second)
 			require.FileExists(t, s.copyOn(s.B))
 			require.True(t, hasMember(s.A.Status(), "b"))
-			s.mend()
+			s.repair()
 			awaitNoCopy(s.A, s.B)
 			require.Equal(t, blocks{"A": diskBlocks - 1, "B": 1}, s.holds(s.copyOn(s.C)))
 			if name == "leave" {
@@ -166,7 +166,7 @@ func TestOldCopyRepairsItsSuccessors(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
 		s := newStalledMove(t, byMoveCopy)
 		spoil(t, s.image, 1)
-		s.mend()
+		s.repair()
 		awaitNoCopy(s.A, s.B)
 		want := blocks{"A": diskBlocks - 1, "B": 1}
 		require.Equal(t, want, s.holds(s.image))
@@ -179,7 +179,7 @@ func TestOldCopyStaysWhileABlockIsBad(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
 		s := newStalledMove(t, byLeave)
 		spoil(t, s.image, 0)
-		s.mend()
+		s.repair()
 		s.A.AwaitToDo("CORRUPT_SECTORS", "db", "c")
 		time.Sleep(10 * time.Second)
 		require.Contains(t, s.A.AwaitToDo("CANNOT_LEAVE", "", "b").Text, "has bad blocks")
@@ -193,7 +193,7 @@ func TestOldCopyStaysWhileABlockIsBad(t *testing.T) {
 func TestOldCopyDelaysALeaveOnlyByItsResync(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
 		s := newStalledMove(t, byLeave)
-		s.mend()
+		s.repair()
 		s.A.Await(isRedundant)
 		time.Sleep(time.Second)
 		require.False(t, hasMember(s.A.Status(), "b"))
@@ -208,7 +208,7 @@ func TestOldCopyRetainsAnUnreachableHost(t *testing.T) {
 			byLeave(g)
 		})
 		require.True(t, hasMember(s.A.Status(), "b"))
-		s.mend()
+		s.repair()
 		awaitLeft(s.A, "b")
 	})
 }
@@ -255,37 +255,37 @@ func TestOldCopyOfAMovedRecoveryCopy(t *testing.T) {
 		s := newTwoSites(t)
 		s.loseSite()
 		s.regainSite()
-		d, mend := joinUnwritable(s.Pool, "d")
+		d, repair := joinUnwritable(s.Pool, "d")
 		succeeds(t, s.C, "recovery", "add", "db", "--on", "d", "--no-wait")
 		time.Sleep(10 * time.Second)
 		require.DirExists(t, s.A.Copies("db"))
-		mend()
+		repair()
 		awaitNoCopy(s.C, s.A)
 		require.Equal(t, blocks{"A": diskBlocks}, s.holds(s.copyOn(d)))
 	})
 }
 
 // stalledRecoveryMove moves the recovery copy from c to d, which cannot fill it until mend is called.
-func stalledRecoveryMove(t *testing.T) (s twoSites, d *daemontest.Member, mend func()) {
+func stalledRecoveryMove(t *testing.T) (s twoSites, d *daemontest.Member, repair func()) {
 	s = newTwoSites(t)
 	succeeds(t, s.A, "recovery", "add", "db", "--on", "c")
-	d, mend = joinUnwritable(s.Pool, "d")
+	d, repair = joinUnwritable(s.Pool, "d")
 	require.Contains(t, succeeds(t, s.A, "recovery", "add", "db", "--on", "d", "--dry-run"), "on c gets no more writes")
 	succeeds(t, s.A, "recovery", "add", "db", "--on", "d", "--no-wait")
 	s.writes(s.A, "B", 1)
 	time.Sleep(10 * time.Second)
-	return s, d, mend
+	return s, d, repair
 }
 
 func TestOldRecoveryCopyStaysUntilTheNewOneIsComplete(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
-		s, d, mend := stalledRecoveryMove(t)
+		s, d, repair := stalledRecoveryMove(t)
 		succeeds(t, s.A, "leave", "c", "--no-wait")
 		restart(s.C)
 		time.Sleep(10 * time.Second)
 		require.Equal(t, blocks{"A": diskBlocks}, s.holds(s.copyOn(s.C)))
 		require.True(t, hasMember(s.A.Status(), "c"))
-		mend()
+		repair()
 		awaitLeft(s.A, "c")
 		require.NoFileExists(t, s.copyOn(s.C))
 		require.Equal(t, blocks{"A": diskBlocks - 1, "B": 1}, s.holds(s.copyOn(d)))

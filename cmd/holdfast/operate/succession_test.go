@@ -55,7 +55,7 @@ func TestLeaveHandsARecoveryCopyToAHostOfItsSite(t *testing.T) {
 			s := newTwoSites(t)
 			succeeds(t, s.A, "recovery", "add", "db", "--on", "c")
 			hearsAll(s.Join("near"))
-			d, mend := joinUnwritable(s.Pool, "d")
+			d, repair := joinUnwritable(s.Pool, "d")
 			setSite(t, s.A, "west", "c", "d")
 			if dead {
 				s.C.PowerOff()
@@ -68,7 +68,7 @@ func TestLeaveHandsARecoveryCopyToAHostOfItsSite(t *testing.T) {
 			time.Sleep(40 * time.Second)
 			require.True(t, hasMember(s.A.Status(), "c"))
 			require.Equal(t, blocks{"A": diskBlocks}, s.holds(s.copyOn(s.C)))
-			mend()
+			repair()
 			awaitLeft(s.A, "c")
 			require.Equal(t, blocks{"A": diskBlocks}, s.holds(s.copyOn(d)))
 		})

@@ -14,8 +14,8 @@ func TestMoveCopyWaitsForTheNewCopy(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
 		g := createdGuest(t, "ha")
 		g.writes(g.A, "A", diskBlocks)
-		c, mend := joinUnwritable(g.Pool, "c")
-		time.AfterFunc(20*time.Second, mend)
+		c, repair := joinUnwritable(g.Pool, "c")
+		time.AfterFunc(20*time.Second, repair)
 		require.Contains(t, succeeds(t, g.A, "move-copy", "db", "--from", "b", "--to", "c", "--when-ready"), "The second copy of db is on c.")
 		require.Equal(t, blocks{"A": diskBlocks}, g.holds(g.copyOn(c)))
 	})

@@ -13,7 +13,7 @@ func endsItself(s, plain *script.Script) []*script.Script {
 	var list []*script.Script
 	for j := range s.Actions {
 		end := &plain.Actions[j]
-		if !end.Fault.Kind.Mends() {
+		if !end.Fault.Kind.Repairs() {
 			continue
 		}
 		for i := range s.Actions {

@@ -46,7 +46,7 @@ var notices = []*Kind{
 	notice(model.NoticeDamaged, Warning, "A read or a scrub found corrupt or unreadable blocks on the disk of {vm} on {member}. They are being repaired from the other host. If this happens again, replace the disk.").
 		clearedBy("mended").alerting(),
 	notice(model.NoticeDiffers, Critical, "A scrub found that the disk of {vm} on {member} differs from the other copy, although it reported no error. It is being repaired from the other host. Check the disk and the memory of {member}."),
-	notice(model.NoticeMended, Detail, "The corrupt blocks on the disk of {vm} on {member} were repaired: {detail}."),
+	notice(model.NoticeRepaired, Detail, "The corrupt blocks on the disk of {vm} on {member} were repaired: {detail}."),
 	notice(model.NoticeUnmended, Critical, "Both copies of {vm}'s disk are corrupt in the same place: {detail}. What the VM cannot read there is lost. Replace the disks, and restore the data from a backup."),
 	notice(model.NoticeResync, Detail, "Resync of the copy of {vm} on {member} has started.").flapping(),
 	notice(model.NoticeCopied, Detail, "Resync of the copy of {vm} on {member} has copied all data.").flapping(),

@@ -74,7 +74,7 @@ func TestMetricsHaveTheirDefinedTypes(t *testing.T) {
 	set.CheckpointAttempts("db", 1)
 	set.CheckpointWithoutQEMU("db", true)
 	set.Delayed("db", 1)
-	for _, kind := range []model.NoticeKind{model.NoticePromoted, model.NoticeStarted, model.NoticeDamaged, model.NoticeMended, model.NoticeFaultCounted} {
+	for _, kind := range []model.NoticeKind{model.NoticePromoted, model.NoticeStarted, model.NoticeDamaged, model.NoticeRepaired, model.NoticeFaultCounted} {
 		set.Notice(kind, "db", "a", "host")
 	}
 	set.Throttled("db", true, 1)

@@ -99,7 +99,7 @@ func (m *Set) Notice(kind model.NoticeKind, vm, host, detail string) {
 		m.set.GetOrCreateCounter(m.Name("holdfast_vm_boots_total", vm)).Inc()
 	case model.NoticeDamaged, model.NoticeDiffers, model.NoticeUnmended:
 		m.set.GetOrCreateCounter(m.Name("holdfast_vm_wrong_data_total", vm, host)).Inc()
-	case model.NoticeMended:
+	case model.NoticeRepaired:
 		m.set.GetOrCreateCounter(m.Name("holdfast_vm_repairs_total", vm, host)).Inc()
 	case model.NoticeFaultCounted:
 		m.set.GetOrCreateCounter(m.Name("holdfast_faults_total", detail)).Inc()

@@ -137,7 +137,7 @@ func (c *Checker) check(ctx context.Context, piece int) (postponed bool, err err
 	var left findings
 	c.record.checking.Lock()
 	if !hole {
-		left, err = c.mend(span)
+		left, err = c.repair(span)
 	}
 	c.record.change(func(h *Health) {
 		h.Damaged = withPiece(h.Damaged, piece, left.damaged)

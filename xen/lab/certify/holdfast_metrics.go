@@ -37,8 +37,8 @@ func (m metrics) value(name string, labels ...string) (value float64, there bool
 	return 0, false
 }
 
-// Mends asks the machine that has least to do.
-func (*holdfast) Mends(ctx context.Context, p *Pool) bool {
+// Repairs asks the machine that has least to do.
+func (*holdfast) Repairs(ctx context.Context, p *Pool) bool {
 	machines := p.Machines()
 	redundant, there := scrape(ctx, p, machines[len(machines)-1]).value("holdfast_vm_redundant")
 	return there && redundant == 0

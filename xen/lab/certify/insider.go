@@ -32,18 +32,18 @@ type insider interface {
 
 // monitored is a driver with metrics. They cost hosts much less than its tools do.
 type monitored interface {
-	// Mends reports whether the VM is known not to be redundant.
-	Mends(ctx context.Context, p *Pool) bool
+	// Repairs reports whether the VM is known not to be redundant.
+	Repairs(ctx context.Context, p *Pool) bool
 	// Stop tells of the checkpoints that a host took; nil: of none.
 	Stop(ctx context.Context, p *Pool, host string) *Stop
 }
 
-// letMend leaves hosts alone for a while that are busy with a repair.
-func (r *run) letMend(ctx context.Context) {
+// letRepair leaves hosts alone for a while that are busy with a repair.
+func (r *run) letRepair(ctx context.Context) {
 	m, is := r.driver.(monitored)
 	ctx, cancel := context.WithTimeout(ctx, r.pool.Real(convergeBudget/2))
 	defer cancel()
-	for is && m.Mends(ctx, r.pool) {
+	for is && m.Repairs(ctx, r.pool) {
 		select {
 		case <-time.After(2 * time.Second):
 		case <-ctx.Done():

@@ -158,7 +158,7 @@ func TestWaitingCommandIsInterrupted(t *testing.T) {
 type fakeMonitored struct{ fakeDriver }
 
 func (fakeMonitored) Checkpoints() bool                         { return true }
-func (fakeMonitored) Mends(context.Context, *Pool) bool         { return false }
+func (fakeMonitored) Repairs(context.Context, *Pool) bool       { return false }
 func (fakeMonitored) Stop(context.Context, *Pool, string) *Stop { return &Stop{CopyNS: 7} }
 
 func TestCheckpointPhasesOutliveThePrimary(t *testing.T) {

@@ -298,7 +298,7 @@ func (r *run) converge(ctx context.Context) {
 	defer cancel()
 	missing := "the driver's tools did not answer"
 	for {
-		r.letMend(ctx)
+		r.letRepair(ctx)
 		state, err := r.driver.Protected(ctx, r.pool)
 		switch {
 		case err != nil && ctx.Err() != nil:

@@ -113,7 +113,7 @@ func (r *run) act(ctx context.Context, f faults.Fault, as string) {
 		r.hit[as] = r.name(hosts[0])
 	}
 	r.mu.Lock()
-	if !f.Kind.Mends() {
+	if !f.Kind.Repairs() {
 		if len(r.struck) == 0 {
 			r.lostPower = isPowerLoss(&f)
 			r.pauses.stop()
@@ -127,7 +127,7 @@ func (r *run) act(ctx context.Context, f faults.Fault, as string) {
 	r.marks = append(r.marks, mark)
 	r.mu.Unlock()
 	r.opt.Say("%s: %s", reports.FormatNS(int64(r.now())), f)
-	if !f.Kind.Mends() {
+	if !f.Kind.Repairs() {
 		r.step(StepFault)
 	}
 	if err := r.perform(ctx, f, hosts); err != nil && ctx.Err() == nil {

@@ -123,7 +123,7 @@ func (k *Keeper) withChecker(ctx context.Context, id string, progress func(uint3
 		if !e.Damaged.Has(k.node.Self()) { // or else publishHealth has counted it
 			k.cfg.Metrics.Notice(model.NoticeDamaged, vm.owner.Name, vm.host, "")
 		}
-		k.cfg.Metrics.Notice(model.NoticeMended, vm.owner.Name, vm.host, "")
+		k.cfg.Metrics.Notice(model.NoticeRepaired, vm.owner.Name, vm.host, "")
 		k.cfg.Events.Say(events.SnapshotRepaired, vm.owner.Name, vm.host, e.Name, c.Repaired)
 	}
 	return err

@@ -222,7 +222,7 @@ func (m *machine) config(p *process) (daemon.Config, error) {
 	}
 	cfg := daemon.NewConfig(m.identity, file.Network.Addresses())
 	timing := &cfg.Engine.Timing
-	timing.RehomeAfter, timing.VoterLostAfter, timing.ColdStartAfter, timing.MendAfter = 20*time.Second, 20*time.Second, 10*time.Second, 10*time.Second
+	timing.RehomeAfter, timing.VoterLostAfter, timing.ColdStartAfter, timing.RepairAfter = 20*time.Second, 20*time.Second, 10*time.Second, 10*time.Second
 	cfg.Engine.Pair.Epoch, cfg.Engine.Mirror.Linger = 50*time.Millisecond, 5*time.Second
 	cfg.DirtyPoll, cfg.RecoveryTestTime, cfg.CheckpointMemory = time.Second, 2*time.Second, 64<<20
 	cfg.Engine.Mirror.ActiveExtents = 1 // or these small disks would keep all their marks, and every resync would be a full one

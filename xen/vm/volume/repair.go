@@ -196,7 +196,7 @@ func (s *scrubber) reportBad() {
 func (s *scrubber) reportRepaired() {
 	if r := &s.repairs; r.reported > 0 && len(s.open.Wrong()) == 0 {
 		*r = repairState{}
-		s.report(events.BlocksRepaired, model.NoticeMended)
+		s.report(events.BlocksRepaired, model.NoticeRepaired)
 	}
 }
 

@@ -18,8 +18,8 @@ type findings struct {
 	postponed          bool // a block has no checksum, and cannot get one now
 }
 
-// mend gives the blocks of a piece their missing checksums, and repairs the bad ones. The error is that of writing them.
-func (c *Checker) mend(span Span) (left findings, err error) {
+// repair gives the blocks of a piece their missing checksums, and repairs the bad ones. The error is that of writing them.
+func (c *Checker) repair(span Span) (left findings, err error) {
 	if int64(len(c.buffer)) < span.Size {
 		c.buffer = make([]byte, span.Size)
 	}
