@@ -111,7 +111,7 @@ func (w *notedWay) Below(name, device string) (string, error) {
 	return below, nil
 }
 
-func (w *notedWay) Strayed(device string) (bool, error) {
+func (w *notedWay) Bypassed(device string) (bool, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return !w.led[device], nil
@@ -293,8 +293,8 @@ func testStrayedGuest(t *testing.T) {
 	delete(way.led, p.A.Image("db"))
 	way.mu.Unlock()
 	require.Eventually(t, func() bool {
-		strayed, _ := way.Strayed(p.A.Image("db"))
-		return !strayed
+		bypassed, _ := way.Bypassed(p.A.Image("db"))
+		return !bypassed
 	}, time.Minute, time.Millisecond, "it is led to its mirror again")
 	p.A.Await(redundant)
 	p.W.Await(redundant)

@@ -50,8 +50,8 @@ type DiskWay interface {
 	Below(name, device string) (data string, err error)
 	StepIn(device, to string, size int64) error
 	StepOut(name, device string) error
-	// Strayed reports whether the guest's device bypasses the mirror again, as it does after LVM has changed the volume.
-	Strayed(device string) (bool, error)
+	// Bypassed reports whether the guest's device bypasses the mirror again, as it does after LVM has changed the volume.
+	Bypassed(device string) (bool, error)
 	// Stepped reports whether Below was called and StepOut was not.
 	Stepped(name string) bool
 }

@@ -247,11 +247,11 @@ func TestGuestThatCannotBeLedToItsMirror(t *testing.T) {
 			restartWith(p.A, func() { p.A.Way = way })
 			p.A.ProtectDisk("db", "ha", 1<<20)
 			p.A.Await(oneRedundantVM)
-			strayed, err := way.Strayed(p.A.Image("db"))
+			bypassed, err := way.Bypassed(p.A.Image("db"))
 			require.NoError(t, err)
 			booted := p.A.Host.Config("db") != ""
 			require.Equal(t, failures == always, booted)
-			require.True(t, booted || !strayed)
+			require.True(t, booted || !bypassed)
 			answers(t, p, "db")
 		})
 	}

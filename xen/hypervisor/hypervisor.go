@@ -276,8 +276,8 @@ type NIC interface {
 	// Lead leads the card's traffic through a tunnel to another host instead. Back ends that; without Lead it does nothing.
 	Lead(t Tunnel) error
 	Back() error
-	// Spoke reports whether the guest has said something since it last did. If not, then is called as soon as the guest has, in a goroutine of its own.
-	Spoke(then func()) bool
+	// HasOutput reports whether the guest has said something since it last did. If not, then is called as soon as the guest has, in a goroutine of its own.
+	HasOutput(then func()) bool
 	// Tell has another host hear what clients ask the guest; zero: none does. Hear has the card of the twin there listen to that.
 	Tell(t Tunnel) error
 	Hear(t Tunnel) error

@@ -89,9 +89,9 @@ func served(lines []target) bool {
 	return len(lines) == 1 && lines[0].kind == "linear" && strings.HasPrefix(lines[0].text, "43:")
 }
 
-// Strayed reports whether a guest uses its own device again, from which StepIn had led it: whoever changes an LVM
+// Bypassed reports whether a guest uses its own device again, from which StepIn had led it: whoever changes an LVM
 // volume does that.
-func Strayed(device string) (bool, error) {
+func Bypassed(device string) (bool, error) {
 	mapped, err := mappedName(device)
 	if err != nil {
 		return false, err

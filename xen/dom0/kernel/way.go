@@ -18,7 +18,7 @@ func (Way) Detach(name string) error                   { return Detach(name) }
 func (Way) Below(name, device string) (string, error)  { return Below(name, device) }
 func (Way) StepIn(device, to string, size int64) error { return StepIn(device, to, size) }
 func (Way) StepOut(name, device string) error          { return StepOut(name, device) }
-func (Way) Strayed(device string) (bool, error)        { return Strayed(device) }
+func (Way) Bypassed(device string) (bool, error)       { return Bypassed(device) }
 func (Way) Stepped(name string) bool                   { return Stepped(name) }
 
 // Describe is the package's function.

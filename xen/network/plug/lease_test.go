@@ -48,7 +48,7 @@ func (w *wire) lease(p *Plug, waiting []byte) {
 
 func TestKernelLeaseWakesNobody(t *testing.T) {
 	onWire(t, func(w *wire, p *Plug) {
-		require.True(t, p.Spoke(nil))
+		require.True(t, p.HasOutput(nil))
 		w.lease(p, nil)
 		require.NoError(t, p.Mark()) // forgets what came before the lease
 		require.NoError(t, p.Release())
@@ -70,12 +70,12 @@ func TestKernelHoldsOutputWhenTheLeaseRunsOut(t *testing.T) {
 		w.lease(p, w.send())
 
 		expire()
-		p.Spoke(func() {})
+		p.HasOutput(func() {})
 		p.Sent()
 		late := w.send()
 		require.NoError(t, p.Lease(time.Time{}))
 		p.switching.Wait()
-		require.True(t, p.Spoke(func() {}), "nobody would release what came after the deadline")
+		require.True(t, p.HasOutput(func() {}), "nobody would release what came after the deadline")
 		require.NoError(t, p.Mark())
 		require.NoError(t, p.Release())
 		w.expect(late)

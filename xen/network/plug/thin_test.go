@@ -167,11 +167,11 @@ func TestAnAckThatIsWithheldDuringAMarkRingsTheBell(t *testing.T) {
 		}()
 		require.NoError(t, <-marked)
 		p.switching.Wait()
-		require.True(t, p.Spoke(func() {}), "no further mark would deliver the last ACK")
+		require.True(t, p.HasOutput(func() {}), "no further mark would deliver the last ACK")
 		require.NoError(t, p.Mark())
 		u.expectAcks(10)
 		p.switching.Wait()
-		require.False(t, p.Spoke(func() {}), "an ACK that a mark covers needs no further one")
+		require.False(t, p.HasOutput(func() {}), "an ACK that a mark covers needs no further one")
 	})
 }
 

@@ -9,19 +9,19 @@ import (
 
 // plug is a guest's NIC. Its marks form a FIFO. A packet is a channel with room for one value, which it gets when the packet leaves.
 type plug struct {
-	mu     sync.Mutex
-	passes bool
-	shut   bool
-	queue  []chan<- struct{}
-	marks  []int // packets before each
-	spoke  bool
-	waiter func() // of Spoke
+	mu        sync.Mutex
+	passes    bool
+	shut      bool
+	queue     []chan<- struct{}
+	marks     []int // packets before each
+	hasOutput bool
+	waiter    func() // of Spoke
 }
 
 func (p *plug) send(packet chan<- struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.spoke = true; p.waiter != nil {
+	if p.hasOutput = true; p.waiter != nil {
 		go p.waiter()
 		p.waiter = nil
 	}
@@ -82,14 +82,14 @@ func (p *plug) Pass() error {
 	})
 }
 
-func (p *plug) Spoke(then func()) bool {
+func (p *plug) HasOutput(then func()) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	spoke := p.spoke
-	if p.spoke = false; !spoke {
+	hasOutput := p.hasOutput
+	if p.hasOutput = false; !hasOutput {
 		p.waiter = then
 	}
-	return spoke
+	return hasOutput
 }
 
 // Tunnels and packet mirroring are the kernel's work, and are not measured.

@@ -58,5 +58,5 @@ func (a Attacher) StepOut(_, _ string) error { return errors.ErrUnsupported }
 // Stepped reports false.
 func (a Attacher) Stepped(string) bool { return false }
 
-// Strayed reports false.
-func (a Attacher) Strayed(string) (bool, error) { return false, nil }
+// Bypassed reports false.
+func (a Attacher) Bypassed(string) (bool, error) { return false, nil }

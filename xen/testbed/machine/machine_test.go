@@ -212,7 +212,7 @@ func TestPlugReleasesOnlyWhatIsBeforeTheMark(t *testing.T) {
 		require.NoError(r, c.Mark())
 		time.Sleep(time.Millisecond)
 		require.Zero(r, r.answers(100*time.Millisecond))
-		require.True(r, c.Spoke(nil))
+		require.True(r, c.HasOutput(nil))
 		require.NoError(r, c.Release())
 		require.Zero(r, r.answers(time.Millisecond))
 		require.NoError(r, c.Mark())

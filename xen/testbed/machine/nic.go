@@ -24,9 +24,9 @@ type plug struct {
 
 // nic is what the host's kernel has of a guest's network interface. It outlives the daemon.
 type nic struct {
-	plug   *plug // nil: output passes
-	spoke  bool
-	waiter func() // for the next packet
+	plug      *plug // nil: output passes
+	hasOutput bool
+	waiter    func() // for the next packet
 
 	led, tell, hear hypervisor.Tunnel
 	alert           bool
@@ -40,11 +40,11 @@ func (n *nic) insertPlug() {
 	if n.plug == nil {
 		n.plug = &plug{}
 	}
-	n.spoke, n.waiter, n.plug.leaseEnd = false, nil, time.Time{}
+	n.hasOutput, n.waiter, n.plug.leaseEnd = false, nil, time.Time{}
 }
 
 func (n *nic) ring() {
-	if n.spoke = true; n.waiter != nil {
+	if n.hasOutput = true; n.waiter != nil {
 		go n.waiter()
 		n.waiter = nil
 	}
@@ -253,13 +253,13 @@ func (c *nicHandle) local(do func(*nic)) {
 	}
 }
 
-func (c *nicHandle) Spoke(then func()) (spoke bool) {
+func (c *nicHandle) HasOutput(then func()) (hasOutput bool) {
 	c.local(func(n *nic) {
-		if spoke, n.spoke = n.spoke, false; !spoke {
+		if hasOutput, n.hasOutput = n.hasOutput, false; !hasOutput {
 			n.waiter = then
 		}
 	})
-	return spoke
+	return hasOutput
 }
 
 func (c *nicHandle) Forget() {

@@ -104,14 +104,14 @@ type NIC struct {
 
 	answered atomic.Uint64 // how many requests
 
-	mu     sync.Mutex
-	passes bool
-	shut   bool
-	spoke  bool
-	waiter func() // for that; nil: nobody
-	queue  []func()
-	said   [][]byte // counts, for the next checkpoint
-	marks  []int    // oldest first: so many of the queue lie before each
+	mu        sync.Mutex
+	passes    bool
+	shut      bool
+	hasOutput bool
+	waiter    func() // for that; nil: nobody
+	queue     []func()
+	said      [][]byte // counts, for the next checkpoint
+	marks     []int    // oldest first: so many of the queue lie before each
 
 	former bool // another one has spoken for the guest since; the network has it
 }
@@ -206,7 +206,7 @@ func (c *NIC) say(said func()) {
 }
 
 func (c *NIC) ring() {
-	c.spoke = true
+	c.hasOutput = true
 	if c.waiter != nil {
 		go c.waiter()
 		c.waiter = nil
@@ -317,16 +317,16 @@ func (c *NIC) Remove() error {
 // Announce does nothing: this network finds guests by itself.
 func (c *NIC) Announce() error { return nil }
 
-// Spoke reports whether the guest has said something since the last call, or has then called when it has.
-func (c *NIC) Spoke(then func()) bool {
+// HasOutput reports whether the guest has said something since the last call, or has then called when it has.
+func (c *NIC) HasOutput(then func()) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	spoke := c.spoke
-	c.spoke = false
-	if !spoke {
+	hasOutput := c.hasOutput
+	c.hasOutput = false
+	if !hasOutput {
 		c.waiter = then
 	}
-	return spoke
+	return hasOutput
 }
 
 // Tell has the host of the twin hear what clients ask.

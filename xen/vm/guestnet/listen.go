@@ -58,7 +58,7 @@ func (o *Output) listenThen(tell func(model.Event)) {
 // are worth delaying only for a checkpoint, which costs the guest a pause, and streams only for a barrier: checkpoints have a schedule.
 func listen(nics []NIC, checkpoints bool, then func()) (found waiting) {
 	for _, nic := range nics {
-		for kind := onlyAcks; kind == onlyAcks && nic.Spoke(then); found = max(found, kind) {
+		for kind := onlyAcks; kind == onlyAcks && nic.HasOutput(then); found = max(found, kind) {
 			kind = classify(nic, checkpoints)
 		}
 	}

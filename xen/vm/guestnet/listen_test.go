@@ -9,12 +9,12 @@ import (
 // plainNIC has sent something or not, and is no AckDetector.
 type plainNIC struct {
 	NIC
-	spoke, armed bool
+	hasOutput, armed bool
 }
 
-func (n *plainNIC) Spoke(func()) (spoke bool) {
-	spoke, n.spoke, n.armed = n.spoke, false, !n.spoke
-	return spoke
+func (n *plainNIC) HasOutput(func()) (hasOutput bool) {
+	hasOutput, n.hasOutput, n.armed = n.hasOutput, false, !n.hasOutput
+	return hasOutput
 }
 
 type ackingNIC struct{ plainNIC }
@@ -26,14 +26,14 @@ func TestListeningGoesOnAfterBareAcks(t *testing.T) {
 	nics := []NIC{plain, acking}
 	require.Equal(t, nothing, listen(nics, true, nil))
 
-	acking.spoke = true
+	acking.hasOutput = true
 	require.Equal(t, onlyAcks, listen(nics, true, nil))
 	require.True(t, acking.armed && plain.armed, "a reply that follows must be noticed")
 
-	acking.spoke, plain.spoke = true, true
+	acking.hasOutput, plain.hasOutput = true, true
 	require.Equal(t, anyOutput, listen(nics, true, nil))
 
-	acking.spoke = true
+	acking.hasOutput = true
 	require.Equal(t, anyOutput, listen(nics, false, nil), "with barriers")
 }
 
@@ -44,12 +44,12 @@ func (*streamingNIC) Streaming() bool { return true }
 func TestOnlyStreamsAtBarriersArePaced(t *testing.T) {
 	streaming, plain := &streamingNIC{}, &plainNIC{}
 	nics := []NIC{plain, streaming}
-	streaming.spoke = true
+	streaming.hasOutput = true
 	require.Equal(t, onlyStreams, listen(nics, false, nil))
 
-	streaming.spoke, plain.spoke = true, true
+	streaming.hasOutput, plain.hasOutput = true, true
 	require.Equal(t, anyOutput, listen(nics, false, nil))
 
-	streaming.spoke = true
+	streaming.hasOutput = true
 	require.Equal(t, anyOutput, listen(nics, true, nil), "with checkpoints")
 }

@@ -38,7 +38,7 @@ type NIC interface {
 	Shut() error
 	Remove() error
 	Announce() error
-	Spoke(then func()) bool
+	HasOutput(then func()) bool
 }
 
 // MultiMarker is a NIC whose plug says how many marks it holds. They form a FIFO: Release lets the output before the oldest one go,

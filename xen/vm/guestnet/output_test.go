@@ -56,7 +56,7 @@ func TestGuestStallsWhileItsOutputIsHeld(t *testing.T) {
 					require.NoError(t, env.Node.Do(func() {
 						switch step {
 						case 'o':
-							nic.spoke = true
+							nic.hasOutput = true
 							o.Listen()
 						case 'a': // as Listen does at level ft
 							o.reported = onlyAcks

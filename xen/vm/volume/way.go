@@ -10,7 +10,7 @@ type Way interface {
 	Below(name, device string) (data string, err error)
 	StepIn(device, to string, size int64) error
 	StepOut(name, device string) error
-	Strayed(device string) (bool, error)
+	Bypassed(device string) (bool, error)
 	Stepped(name string) bool
 }
 
@@ -43,7 +43,7 @@ func (a wayAdapter) Invalidate(d Disk) error           { return a.way.Refresh(d.
 func (a wayAdapter) Backing(d Disk) (string, error)    { return a.way.Below(d.Name, d.Own) }
 func (a wayAdapter) HasBacking(d Disk) bool            { return a.way.Stepped(d.Name) }
 func (a wayAdapter) Interpose(d Disk, to string) error { return a.way.StepIn(d.Own, to, d.Size) }
-func (a wayAdapter) Bypassed(d Disk) (bool, error)     { return a.way.Strayed(d.Own) }
+func (a wayAdapter) Bypassed(d Disk) (bool, error)     { return a.way.Bypassed(d.Own) }
 func (a wayAdapter) Restore(d Disk) error              { return a.way.StepOut(d.Name, d.Own) }
 
 // deviceEventer is a Way or an Attacher that counts the changes of the host's devices, as kernel.Way does. It is called in the loop.

@@ -65,10 +65,10 @@ func newBell(device int) (*bell, error) {
 	return b, nil
 }
 
-// Spoke reports whether the guest has said something since it last did. If not, then is called as soon as the guest has.
+// HasOutput reports whether the guest has said something since it last did. If not, then is called as soon as the guest has.
 // The mark that follows a report counts as covering all that came before it. But the bell rings a moment before a packet is in the plug,
 // so in rare cases that mark comes between them, and it takes one more.
-func (b *bell) Spoke(then func()) bool {
+func (b *bell) HasOutput(then func()) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.rung {

@@ -45,19 +45,19 @@ for end in vif7.0 guest; do ip -n hf-bell link set $end addrgenmode none; ip -n 
 			case <-rung:
 			case <-time.After(within):
 			}
-			return b.Spoke(ring)
+			return b.HasOutput(ring)
 		}
-		require.True(t, b.Spoke(ring), "before anybody listened")
+		require.True(t, b.HasOutput(ring), "before anybody listened")
 		send(100)
-		require.False(t, b.Spoke(ring))
+		require.False(t, b.HasOutput(ring))
 		require.True(t, rings(time.Minute))
-		require.False(t, b.Spoke(ring))
+		require.False(t, b.HasOutput(ring))
 		require.False(t, rings(100*time.Millisecond))
 
 		require.NoError(t, netlink.LinkSetDown(link("vif7.0")))
 		require.True(t, rings(time.Minute))
 		require.NoError(t, netlink.LinkSetUp(link("vif7.0")))
-		require.False(t, b.Spoke(ring))
+		require.False(t, b.HasOutput(ring))
 		send(1)
 		require.True(t, rings(time.Minute))
 	})
@@ -94,7 +94,7 @@ for end in vif7.0 guest; do ip -n hf-acks link set $end addrgenmode none; ip -n 
 // awaitRing returns when the bell has rung.
 func awaitRing(t *testing.T, b *bell) {
 	rung := make(chan struct{}, 1)
-	for !b.Spoke(func() { rung <- struct{}{} }) {
+	for !b.HasOutput(func() { rung <- struct{}{} }) {
 		select {
 		case <-rung:
 		case <-time.After(time.Minute):
