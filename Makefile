@@ -61,7 +61,7 @@ HOST         = bin/host
 # The longest that make lab-ci may take.
 LAB_CI_TIME ?= 25m
 # The packages of make kernel-test. The other tests of network code need nothing that build servers lack.
-KERNEL_TESTS ?= ./xen/network/plug ./xen/network/detour
+KERNEL_TESTS ?= ./xen/network/plug ./xen/network/redirect
 # A regular expression for the drivers with which it also runs a power loss on Xen 4.17, such as remus.
 DRIVERS    ?=
 # More flags of make try, such as -vms 200.

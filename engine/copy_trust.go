@@ -13,7 +13,7 @@ import (
 	"holdfast/engine/vm"
 )
 
-// copyTrusts is the node's part in knowing how far its copies can be trusted; vm.Standing has the rules. What has to
+// copyTrusts is the node's part in knowing how far its copies can be trusted; vm.CopyTrust has the rules. What has to
 // survive a crash is stored as the note of the control log:
 //
 //	note     = version behind standing…

@@ -9,8 +9,8 @@ import (
 
 // forwardedCommand is a command that another host has to carry out, such as the one that runs the VM.
 //
-//	caller ──order──► this member ══MsgOrder══► target      repeated until the target answers or restarts
-//	caller ◄─notice── this member ◄═MsgAnswer══ target      repeated for each MsgOrder
+//	caller ──order──► this member ══MsgCommand══► target      repeated until the target answers or restarts
+//	caller ◄─notice── this member ◄═MsgAnswer══ target      repeated for each MsgCommand
 //
 // The target carries it out once, however often the message arrives: see receipt.
 type forwardedCommand struct {
@@ -102,7 +102,7 @@ func (n *Node) tookEffect(c *forwardedCommand) bool {
 // informed reports whether this member can take its view of the pool to be current.
 func (n *Node) informed() bool { return n.member() && n.decidable() && !n.log.Amnesia() }
 
-// sendCommand encodes a command as model.MsgOrder describes. Members share no clock, so the deadline travels as the remaining time.
+// sendCommand encodes a command as model.MsgCommand describes. Members share no clock, so the deadline travels as the remaining time.
 func (n *Node) sendCommand(c *forwardedCommand) {
 	o := &c.command
 	m := n.out.Send(model.MsgCommand, c.target, o.VM)

@@ -35,7 +35,7 @@ func (n *Node) limit(ev *model.Event) {
 }
 
 // govern compares the pool with its policies, at the pace of heartbeats. The leader says what does not hold; what
-// mends it is done by the host that runs the VM, once it was wanted for MendAfter.
+// mends it is done by the host that runs the VM, once it was wanted for RepairAfter.
 func (n *Node) govern() {
 	g := &n.governor
 	if n.pool.Rules().Empty() && len(g.said) == 0 && g.move.Kind == 0 {

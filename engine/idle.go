@@ -9,7 +9,7 @@ func (n *Node) Resyncs(id model.VMID) bool {
 	return t != nil && t.Resyncs()
 }
 
-// Unbootable reports whether this host has repeatedly failed to boot a VM. No planned move brings the VM here until OrderClear.
+// Unbootable reports whether this host has repeatedly failed to boot a VM. No planned move brings the VM here until CommandClear.
 func (n *Node) Unbootable(id model.VMID) bool {
 	t := n.vm(id)
 	return t != nil && t.Unbootable()

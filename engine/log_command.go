@@ -25,7 +25,7 @@ type logCommand struct {
 
 	pinned          bool // it applies only to the generation in cmd.Expect
 	regrows         bool // it repeats a growth that an override undid, which needs no running guest
-	consentOnly     bool // see model.Order.ConsentOnly
+	consentOnly     bool // see model.Command.ConsentOnly
 	timeoutReported bool // the caller knows that the deadline passed; the command may still commit
 }
 

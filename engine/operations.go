@@ -17,7 +17,7 @@ type operation struct {
 
 // caller identifies who gets the answer to a command.
 type caller struct {
-	id       uint64       // model.Order.ID; with 0, only a refusal is reported
+	id       uint64       // model.Command.ID; with 0, only a refusal is reported
 	vm       model.VMID   // the subject of the command, which the answer repeats
 	node     model.NodeID // likewise
 	remote   *receipt     // set if another member forwarded the command

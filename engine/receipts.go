@@ -23,7 +23,7 @@ const maxReceipts = 64
 // compare the whole value, so its text is part of the protocol.
 var wrongHost = obstacle{Code: model.CodeNotHere, Why: "the VM is moving to another host; try again"}
 
-// receiveCommand handles a MsgOrder.
+// receiveCommand handles a MsgCommand.
 func (n *Node) receiveCommand(m *model.Message) {
 	r := find(n.receipts, func(r *receipt) bool { return r.sender == m.From && r.incarnation == m.Incarnation && r.number == m.ID })
 	sender, t := &n.peers[m.From], n.vm(m.VM)

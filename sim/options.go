@@ -74,7 +74,7 @@ type VM struct {
 	Memory       int           // MiB: what has to get to the other home at level ft
 	Dirties      int           // KiB of it that the guest changes in a second
 	Moves        model.Move    // what its guest is able to; 0: the runner does not say, and planned moves below level ft destroy it
-	Later        bool          // not ordered before OrderVM
+	Later        bool          // not ordered before CommandVM
 	Clients      int           // 0 to guest.MaxClients; 0 if Later
 	Rate         int           // operations per second of all clients together
 	Keys         int

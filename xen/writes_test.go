@@ -60,7 +60,7 @@ var writers = map[string]map[string]int{
 		"xen/disk/filesystem/filesystem.go": 2,
 	},
 	"the records of ports and mounts, and the network's configuration": {
-		"xen/network/detour/repair.go":   1,
+		"xen/network/redirect/repair.go": 1,
 		"xen/member/cabling/pin.go":      2,
 		"xen/network/netconf/netconf.go": 1,
 		"xen/vm/hostwatch/copies.go":     1,

@@ -5,7 +5,7 @@ import "time"
 // CommandKind is what an operator can ask for.
 type CommandKind uint8
 
-// The operator's orders. Any member takes any of them, but for OrderDeclareDead: what only a certain host can do is passed on to it.
+// The operator's orders. Any member takes any of them, but for CommandDeclareDead: what only a certain host can do is passed on to it.
 const (
 	// CommandCreate puts VM under protection: Level, Node (first primary), Homes. Without Homes they are chosen
 	// by the policies, Node too if it is NoNode. Data, if there is some, becomes the VM's document Number in the same step.
@@ -15,7 +15,7 @@ const (
 	CommandDeclareDead
 	// CommandForceStart starts VM on Node from its copy, whether it is in sync or not.
 	CommandForceStart
-	// CommandJoin makes Node a host of the pool, or its witness (Witness). OrderLeave makes a host give up its copies and
+	// CommandJoin makes Node a host of the pool, or its witness (Witness). CommandLeave makes a host give up its copies and
 	// then leave; a witness leaves at once.
 	CommandJoin
 	CommandLeave
@@ -26,7 +26,7 @@ const (
 	CommandLevel
 	// CommandMigrate moves VM to its other home (Node, or NoNode for whichever that is), in the way that Move says.
 	CommandMigrate
-	// CommandMaintain puts Node into maintenance: its VMs move away if they can, and stay away. OrderResume ends that.
+	// CommandMaintain puts Node into maintenance: its VMs move away if they can, and stay away. CommandResume ends that.
 	CommandMaintain
 	CommandResume
 	// CommandClear puts every component that was taken out of service back, and forgets the faults counted. With ComponentVM, it
@@ -39,7 +39,7 @@ const (
 	CommandHandOver
 	// CommandAddRecovery gives VM a recovery copy on Node, with the recovery point target Target.
 	// If Node has the copy, only the target changes. After a fail-over it may name another host, to which the VM is then to fail back.
-	// OrderRemoveRecovery ends it. After a fail-over, the VM then stays where it is.
+	// CommandRemoveRecovery ends it. After a fail-over, the VM then stays where it is.
 	CommandAddRecovery
 	CommandRemoveRecovery
 	// CommandFailOver starts VM from its recovery copy.
@@ -50,7 +50,7 @@ const (
 	CommandTestFailOver
 	// CommandRepair states the rule Repair for a Component, of Node or VM or both.
 	CommandRepair
-	// CommandStop switches VM off: it stays off, whatever restarts, until OrderStart. Both copies are kept. It is carried out when the
+	// CommandStop switches VM off: it stays off, whatever restarts, until CommandStart. Both copies are kept. It is carried out when the
 	// pool has decided that; NoticeOff says when nothing runs any more.
 	CommandStop
 	CommandStart
@@ -65,7 +65,7 @@ const (
 	CommandGrow
 	// CommandDiscardCopy gives up Node's copy of VM, which was kept because it has diverged. It is overwritten by a full resync.
 	CommandDiscardCopy
-	// CommandDocuments writes several documents in one step, all or none. pool.Together makes it from orders of kind OrderDocument.
+	// CommandDocuments writes several documents in one step, all or none. pool.Together makes it from orders of kind CommandDocument.
 	CommandDocuments
 )
 
@@ -93,7 +93,7 @@ type Command struct {
 	// a refusal is said.
 	ID uint64
 	// Within is for how long the order may wait for what it needs: a majority, a host that answers, a copy that is complete. Then it
-	// is refused. Whole milliseconds; 0: OrderPatience.
+	// is refused. Whole milliseconds; 0: CommandPatience.
 	Within time.Duration
 	// Expect is the generation in which the giver has seen the VM. The order is refused if the VM has changed since. 0:
 	// whatever it is.
@@ -103,28 +103,28 @@ type Command struct {
 	Level Level
 	Node  NodeID
 	Homes NodeSet
-	// Policy is what OrderPolicy states.
+	// Policy is what CommandPolicy states.
 	Policy Policy
-	// Component and Repair are what OrderRepair is about, and says.
+	// Component and Repair are what CommandRepair is about, and says.
 	Component Component
 	Repair    Repair
-	// Shared, with OrderCreate: the disk is one that both homes reach. With OrderReplaceHome: the runner has checked that the new home
+	// Shared, with CommandCreate: the disk is one that both homes reach. With CommandReplaceHome: the runner has checked that the new home
 	// reaches it too, and has a watchdog. That counts only on the VM's primary.
 	Shared bool
-	// Disk, with OrderCreate and OrderGrow: the size of the VM's disk.
+	// Disk, with CommandCreate and CommandGrow: the size of the VM's disk.
 	Disk Space
-	// Regrow, with OrderGrow: a copy has that size already, because an override has made its growth void. No guest has to run then.
+	// Regrow, with CommandGrow: a copy has that size already, because an override has made its growth void. No guest has to run then.
 	Regrow bool
-	// ConsentOnly, with OrderForceStart on the host that is given the order: it only allows an OrderDeclareDead that follows, and is
+	// ConsentOnly, with CommandForceStart on the host that is given the order: it only allows an CommandDeclareDead that follows, and is
 	// refused if quorum returns first.
 	ConsentOnly bool
-	// Witness, with OrderJoin: the member only votes.
+	// Witness, with CommandJoin: the member only votes.
 	Witness bool
-	// Retain, with OrderLeave: the host stays a member after it has given up its copies, until an OrderLeave with Dismiss. With
-	// OrderAddRecovery: a recovery copy on another host moves to Node, or with Homes, it stays on Node and these become the former homes
+	// Retain, with CommandLeave: the host stays a member after it has given up its copies, until an CommandLeave with Dismiss. With
+	// CommandAddRecovery: a recovery copy on another host moves to Node, or with Homes, it stays on Node and these become the former homes
 	// of a VM that has failed over.
 	Retain, Dismiss bool
-	// Move, with OrderMigrate and OrderHandOver: the order is refused if the VM cannot move in that way. Within is the time until the move
+	// Move, with CommandMigrate and CommandHandOver: the order is refused if the VM cannot move in that way. Within is the time until the move
 	// begins: the copy of the guest's memory, or its shutdown, then runs to its end.
 	Move Move
 	// Target is the recovery point target: 1 ms to 24 h, in whole milliseconds.

@@ -61,7 +61,7 @@ func (r *CopyRecord) leastNeededBranch() int {
 	oldest := len(r.History) - 1
 	least, farthest := oldest, r.distanceFromPosition(oldest)
 	for i := oldest - 1; i >= recentBranches; i-- {
-		// The last branch of an era shows that a copy with an older one needs a full resync; see mirror.MarksSuffice.
+		// The last branch of an era shows that a copy with an older one needs a full resync; see mirror.IntentSuffices.
 		endsEra := r.History[i].Gen.Era() != r.History[i-1].Gen.Era()
 		if distance := r.distanceFromPosition(i); distance > farthest && !endsEra {
 			least, farthest = i, distance

@@ -140,7 +140,7 @@ const (
 	// With Gen it is about a former home's copy instead, which a comparison in that generation has found to have diverged.
 	EventKept
 	// EventUnbootable: an earlier life had given up booting VM on this host. It comes at the start, after any EventInstance, so that an
-	// OrderClear which was decided meanwhile still undoes it.
+	// CommandClear which was decided meanwhile still undoes it.
 	EventUnbootable
 	// EventCost: the guest of VM loses Duration of its running time to the running epoch and its checkpoint. It counts until the next
 	// one, or the next EffectCapture.

@@ -96,7 +96,7 @@ const (
 
 	// MsgCommand passes an operator's order on to the host that can carry it out, until MsgAnswer comes. ID is the
 	// sender's number of it, and Seq the receiver's life that it is for. Session is how many milliseconds are left for
-	// it. The order is in Count (OrderKind), VM, Subject (Node), Hears (Homes), Epoch (Level) and Gen (Expect).
+	// it. The order is in Count (CommandKind), VM, Subject (Node), Hears (Homes), Epoch (Level) and Gen (Expect).
 	// Links is its Move.
 	MsgCommand
 	// MsgAnswer says what became of it: ID, Seq (the receiver's life that had asked), Count (Code; 0: it is carried out), Data (the reason

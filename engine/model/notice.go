@@ -114,7 +114,7 @@ const (
 	NoticeUnwritable
 	// NoticeDamaged: Node's copy of VM (NoNode: the one of the notifying host) was found unable to return what Detail names, which nobody may have read
 	// for long. NoticeDiffers: it returns something else there than the other one, and neither disk knows of an error.
-	// NoticeMended: it was written anew there from the other copy. NoticeUnmended: that cannot return all of it either.
+	// NoticeRepaired: it was written anew there from the other copy. NoticeUnmended: that cannot return all of it either.
 	NoticeDamaged
 	NoticeDiffers
 	NoticeRepaired

@@ -7,7 +7,7 @@ const (
 	// Protocol1 is the first version. It is what a heartbeat without a version means.
 	Protocol1 uint8 = 1
 	// Protocol2 adds to control messages that go through a third member who wrote them, in which life, and
-	// the decisions of which pool.Command.Format says 2.
+	// the decisions of which pool.Change.Format says 2.
 	Protocol2 uint8 = 2
 
 	// Protocol3 adds documents, numbers for all orders, and orders that one member passes on to another. It adds VMs

@@ -173,7 +173,7 @@ type Change struct {
 	Shared      bool // the disk is shared storage that both homes reach
 	Repair      model.Repair
 	TargetMS    uint32 // recovery point target in milliseconds; of KindAddRecovery only
-	Command     uint64 // the number of the order, if it has one and Expect says something else; see OrderNumber
+	Command     uint64 // the number of the order, if it has one and Expect says something else; see CommandNumber
 	Number      uint16 // of the document, which KindDocument writes, and KindCreate, KindGrow and KindOn with Data
 	Data        string
 	Disk        model.Space // of KindCreate, KindGrow and KindOn only
@@ -257,7 +257,7 @@ func flag(b bool) uint64 {
 }
 
 // Decode is the inverse of Encode. It accepts nothing that Encode does not
-// produce from a command of a known kind. Errors wrap ErrCommand.
+// produce from a command of a known kind. Errors wrap ErrChange.
 func Decode(data []byte) (Change, error) {
 	d := newDecoder(data)
 	c := Change{

@@ -94,7 +94,7 @@ func appendCommands(b []byte, commands []passed) []byte {
 	return b
 }
 
-// commands reads what appendOrders wrote.
+// commands reads what appendCommands wrote.
 func (d *decoder) commands(s *State) {
 	d.at++ // the mark
 	n, last := d.number("number of members with orders"), model.NoNode

@@ -83,7 +83,7 @@ func (k Kind) maxData() int {
 	return model.MaxDocument
 }
 
-// Together returns the order that carries out several of kind OrderDocument in one entry of the log, all or none. It needs
+// Together returns the order that carries out several of kind CommandDocument in one entry of the log, all or none. It needs
 // model.Protocol9. Its Data is that version, and then each write's member, VM, number, replaced revision, length and bytes.
 func Together(writes ...model.Command) model.Command {
 	b := []byte{model.Protocol9}

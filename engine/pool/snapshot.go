@@ -24,7 +24,7 @@ const shared = uint64(model.LevelFT) + 1
 //	version 1   the format's version, the members, Applied, the VMs, the overrides, 0
 //	version 2   … hosts that leave, hosts in maintenance,
 //	            VMs that got another home, each with the generations in which its homes became such,
-//	            parts that had faults, and sections: appendRules, appendRecovery, appendOrders
+//	            parts that had faults, and sections: appendRules, appendRecovery, appendCommands
 //	version 3   … sections: appendOff, appendPast, appendDocuments
 //	version 4   … a section: appendSpaces
 //	version 7   … VMs of level ft with a secondary and base epoch 0, which is Config.DiskOnly

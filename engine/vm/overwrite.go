@@ -134,7 +134,7 @@ func (v *VM) resyncLocal() {
 }
 
 // savesProgress reports whether the present resync may forget the marks of what it has copied. The logs then say how the target differs
-// from this source, and from no other one. So the records must make MarksSuffice fail for any source that an override could bring back:
+// from this source, and from no other one. So the records must make IntentSuffices fail for any source that an override could bring back:
 // the target has no history, or one that it shares with this source alone.
 func (v *VM) savesProgress() bool {
 	r := &v.disk.record

@@ -16,7 +16,7 @@ type pendingMove struct {
 	partner *partner
 
 	kind   model.CommandKind // 0 if there is none
-	method model.Move        // of an OrderMigrate
+	method model.Move        // of an CommandMigrate
 }
 
 // success is the outcome of a move that was carried out.

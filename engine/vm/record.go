@@ -161,7 +161,7 @@ func (r *record) branchedByChoice(chosenOn model.NodeID) model.CopyRecord {
 
 // mayHavePartedEarlier reports whether the record has yet to allow for an unconfirmed override. If the host was restored from an image,
 // its copy parted from the other one when that was taken, and no write intent reaches back so far. A branch from before the override
-// makes the next resync a full one (mirror.MarksSuffice).
+// makes the next resync a full one (mirror.IntentSuffices).
 func (r *record) mayHavePartedEarlier() bool {
 	hasHistory := len(r.own.History) > 0 && !r.own.Partial
 	return r.copyTrust.Unconfirmed && r.alone() && hasHistory && r.own.Newest().Gen.Era() < r.cfg.Gen.Era()

@@ -94,7 +94,7 @@ type ServiceProvider interface {
 	Services() []Service
 }
 
-// Handler serves all routes of a member. Each request's context must name its caller: see WithGiver.
+// Handler serves all routes of a member. Each request's context must name its caller: see WithPrincipal.
 func Handler(member Member) http.Handler {
 	services := []Service{NewService[rpc.PoolHandler](rpc.NewPoolHandler, &Server{member: member})}
 	if provider, is := member.(ServiceProvider); is {
@@ -154,7 +154,7 @@ func WithCaller(ctx context.Context, caller Caller) context.Context {
 	return context.WithValue(ctx, callerKey{}, caller)
 }
 
-// CallerOf returns the caller of a request. Without WithCaller or WithGiver, that has the role Nobody.
+// CallerOf returns the caller of a request. Without WithCaller or WithPrincipal, that has the role Nobody.
 func CallerOf(ctx context.Context) Caller {
 	caller, _ := ctx.Value(callerKey{}).(Caller)
 	return caller

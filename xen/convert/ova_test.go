@@ -1,4 +1,4 @@
-package vmsource
+package convert
 
 import (
 	"bytes"

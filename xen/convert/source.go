@@ -1,4 +1,4 @@
-// Package vmsource reads virtual machines that other hypervisors have exported: XVA and OVA archives, OVF folders, the folders of
+// Package convert reads virtual machines that other hypervisors have exported: XVA and OVA archives, OVF folders, the folders of
 // VMware's VMs, and disk images.
 //
 // [Open] reads only the description of the VM, so that the pool can refuse it before any data is copied. [Source.Extract] then streams
@@ -6,7 +6,7 @@
 //
 // All input is untrusted. No name in an archive is ever used to create a file, no image may refer to another file, a .vmx file only to
 // those beside it, and the memory that is used does not depend on the size of a disk. The caller owns a Source, and the package talks to no daemon.
-package vmsource
+package convert
 
 import (
 	"context"

@@ -30,7 +30,7 @@ func testClientsNeedNotAskAgain(t *testing.T) {
 			}
 		}()
 	}
-	require.Eventually(t, func() bool { return p.Network.Overheard("db") }, time.Minute, 10*time.Millisecond)
+	require.Eventually(t, func() bool { return p.Network.Mirrored("db") }, time.Minute, 10*time.Millisecond)
 	p.W.Stop()
 	p.A.PowerOff()
 	var since time.Time
@@ -91,7 +91,7 @@ func testQuestionsStayHere(t *testing.T) {
 			}
 		}()
 	}
-	require.Eventually(t, func() bool { return p.Network.Overheard("db") }, time.Minute, 10*time.Millisecond)
+	require.Eventually(t, func() bool { return p.Network.Mirrored("db") }, time.Minute, 10*time.Millisecond)
 	p.A.Stop()
 	p.A.Quiet = true
 	p.A.Start()

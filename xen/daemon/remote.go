@@ -48,7 +48,7 @@ func (cfg *Config) setupPassword() string {
 // LoopbackConsole returns the console and the API, with log-in, for a plain HTTP listener at a loopback address such as 127.0.0.1:8080.
 // The caller owns that listener. It replaces the daemon's TLS listener, and does not depend on remote.enabled.
 // The handler may be served at further loopback addresses. extra are further POST routes, by path, for all who are logged in; they get the
-// caller from api.GiverOf.
+// caller from api.PrincipalOf.
 func (d *Daemon) LoopbackConsole(address string, extra map[string]http.Handler) http.Handler {
 	return d.remote.Loopback(address, extra)
 }

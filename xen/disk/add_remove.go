@@ -20,7 +20,7 @@ import (
 
 func (d *Disk) removed() bool { return d.KeptAs != "" }
 
-// oldest returns the place as it was when it had only n disks, in the order of marks.Head.Disks.
+// oldest returns the place as it was when it had only n disks, in the order of intentlog.Head.Disks.
 func (p Place) oldest(n int) Place {
 	order := layout.ByAge(p.Parts)
 	if len(order) != len(p.Disks) || n < 1 {

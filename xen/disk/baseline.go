@@ -37,7 +37,7 @@ var ErrStillOpen = errors.New("the disks may have been changed from dom0")
 //
 // Its methods may be called from several goroutines.
 type Baseline struct {
-	// Pool, VM and Made identify the copy, as in marks.Head. Gen is the VM's generation when the baseline was taken.
+	// Pool, VM and Made identify the copy, as in intentlog.Head. Gen is the VM's generation when the baseline was taken.
 	Pool      string
 	VM        model.VMID
 	Made, Gen model.Gen

@@ -1,7 +1,7 @@
 // Package disk keeps a copy of a VM's disk on this host. The engine decides what happens to it; here it does.
 //
 //	Copy ── the guest's own bytes, as they are ──► data    a raw device or a file
-//	  ├──── which extents may differ ────────────► marks   beside it (package marks)
+//	  ├──── which extents may differ ────────────► marks   beside it (package intentlog)
 //	  └──── a sum for each block ────────────────► sums    beside it (package sums)
 //
 // The data lie on the device as the guest wrote them. So the device alone is the guest's disk, and the guest finds it

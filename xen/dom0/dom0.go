@@ -23,8 +23,8 @@ import (
 	"holdfast/xen/dom0/xenstore"
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/hypervisor/xlcfg"
-	"holdfast/xen/network/detour"
-	"holdfast/xen/network/overhear"
+	"holdfast/xen/network/mirroring"
+	"holdfast/xen/network/redirect"
 	"holdfast/xen/network/tunnel"
 )
 
@@ -36,7 +36,7 @@ type Dom0 struct {
 	xen    *hypercall.Xen
 	store  *xenstore.Store
 	tools  toolstack.Toolstack
-	links  *detour.Links
+	links  *redirect.Links
 	owners nicOwners
 	folder string
 	model  deviceModel
@@ -61,8 +61,8 @@ func Open(folder string) (*Dom0, error) {
 	if err != nil {
 		return nil, errors.Join(err, x.Close())
 	}
-	carried, err := detour.Carried()
-	if err := errors.Join(err, overhear.Sweep()); err != nil { // both are about what an earlier life of the daemon left
+	carried, err := redirect.Carried()
+	if err := errors.Join(err, mirroring.Sweep()); err != nil { // both are about what an earlier life of the daemon left
 		return nil, errors.Join(err, store.Close(), x.Close())
 	}
 	h := &Dom0{xen: x, store: store, tools: toolstack.XL{Store: store}, folder: folder, carried: carried}

@@ -12,8 +12,8 @@ import (
 	"holdfast/xen/dom0/xenstore"
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/hypervisor/xlcfg"
-	"holdfast/xen/network/detour"
 	"holdfast/xen/network/netdev"
+	"holdfast/xen/network/redirect"
 )
 
 // devices is where libxl keeps its own record of a domain's devices. Unlike the frontends' folders, the guest cannot write to it.
@@ -149,7 +149,7 @@ func (d *domain) inspectPort(nic *hypervisor.AttachedNIC) error {
 	if err != nil {
 		return err
 	}
-	bridge, vlans, err := detour.Home(names[0])
+	bridge, vlans, err := redirect.Home(names[0])
 	if err != nil {
 		return err
 	}

@@ -12,8 +12,8 @@ import (
 
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/hypervisor/xlcfg"
-	"holdfast/xen/network/detour"
 	"holdfast/xen/network/netdev"
+	"holdfast/xen/network/redirect"
 	"holdfast/xen/network/vlan"
 )
 
@@ -55,9 +55,9 @@ func nicsOf(definition hypervisor.Definition) ([]xlcfg.NIC, error) {
 }
 
 // networkOf returns what a NIC is connected to. A vlan= that is not valid, which only an earlier release can have stored, has no effect, as it had then.
-func networkOf(nic xlcfg.NIC) detour.Network {
+func networkOf(nic xlcfg.NIC) redirect.Network {
 	vlans, _ := vlan.Parse(nic.VLAN)
-	return detour.Network{Bridge: nic.Bridge, VLANs: vlans}
+	return redirect.Network{Bridge: nic.Bridge, VLANs: vlans}
 }
 
 // nicNames returns the names by which Holdfast knows the devices of a NIC: vifN.M, and vifN.M-emu if the NIC is also emulated.
@@ -120,7 +120,7 @@ func (d *domain) setVLANs(nic int, vlans vlan.Set) error {
 		return err
 	}
 	for _, name := range names {
-		bridge, _, err := detour.Home(name)
+		bridge, _, err := redirect.Home(name)
 		if err != nil {
 			return err
 		}

@@ -14,9 +14,9 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/hypervisor/xlcfg"
-	"holdfast/xen/network/detour"
-	"holdfast/xen/network/overhear"
+	"holdfast/xen/network/mirroring"
 	"holdfast/xen/network/plug"
+	"holdfast/xen/network/redirect"
 	"holdfast/xen/network/tunnel"
 )
 
@@ -27,12 +27,12 @@ type nicHandle struct {
 	number string // among the guest's cards
 	guest  net.HardwareAddr
 
-	mu     sync.Mutex
-	ear    *overhear.Ear    // of the twin's host; nil: it does not listen
-	record *overhear.Record // of the guest's host; nil: it tells nothing
-	gone   bool             // nothing is put in place any more
+	mu       sync.Mutex
+	receiver *mirroring.Receiver // of the twin's host; nil: it does not listen
+	record   *mirroring.Record   // of the guest's host; nil: it tells nothing
+	gone     bool                // nothing is put in place any more
 
-	links    *detour.Links
+	links    *redirect.Links
 	keepAcks bool
 }
 
@@ -62,7 +62,7 @@ func (c *nicHandle) Announce() error {
 	return c.Plug.Announce()
 }
 
-func (c *nicHandle) Back() error { return detour.Back(c.end) }
+func (c *nicHandle) Back() error { return redirect.Back(c.end) }
 
 func (c *nicHandle) Lead(t hypervisor.Tunnel) error {
 	if c.unplugged() {
@@ -104,9 +104,9 @@ func (c *nicHandle) Tell(t hypervisor.Tunnel) error {
 	case t == hypervisor.Tunnel{}:
 		return c.quiet()
 	}
-	err := overhear.Tell(c.end, way)
+	err := mirroring.Tell(c.end, way)
 	if err == nil && c.record == nil {
-		c.record, err = overhear.NewRecord(c.end)
+		c.record, err = mirroring.NewRecord(c.end)
 	}
 	return err
 }
@@ -116,7 +116,7 @@ func (c *nicHandle) quiet() (err error) {
 		err = c.record.Close()
 		c.record = nil
 	}
-	return errors.Join(err, overhear.Quiet(c.end))
+	return errors.Join(err, mirroring.Quiet(c.end))
 }
 
 func (c *nicHandle) Said() [][]byte {
@@ -137,12 +137,12 @@ func (c *nicHandle) Hear(t hypervisor.Tunnel) error {
 }
 
 func (c *nicHandle) hear(t hypervisor.Tunnel) (err error) {
-	if c.ear != nil {
-		err = c.ear.Close()
-		c.ear = nil
+	if c.receiver != nil {
+		err = c.receiver.Close()
+		c.receiver = nil
 	}
 	if way, has := c.question(t); has && !c.gone && err == nil && t != (hypervisor.Tunnel{}) {
-		c.ear, err = overhear.Listen(way, c.end, c.guest)
+		c.receiver, err = mirroring.Listen(way, c.end, c.guest)
 	}
 	return err
 }
@@ -152,29 +152,29 @@ func (c *nicHandle) Forget() {
 		return // it only begins to listen, or ends that, which takes a while
 	}
 	defer c.mu.Unlock()
-	if c.ear != nil {
-		c.ear.Forget()
+	if c.receiver != nil {
+		c.receiver.Forget()
 	}
 }
 
 // listener returns the card's ear; nil: it can have none. One that nobody tells anything still hears what comes to this host.
-func (c *nicHandle) listener() *overhear.Ear {
-	if c.ear == nil && !c.gone && !strings.HasSuffix(c.end, emulatedNIC) {
-		c.ear = overhear.New(c.guest)
+func (c *nicHandle) listener() *mirroring.Receiver {
+	if c.receiver == nil && !c.gone && !strings.HasSuffix(c.end, emulatedNIC) {
+		c.receiver = mirroring.New(c.guest)
 	}
-	return c.ear
+	return c.receiver
 }
 
 func (c *nicHandle) Alert(on bool) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	switch ear := c.listener(); {
-	case ear == nil:
+	switch receiver := c.listener(); {
+	case receiver == nil:
 		return nil
 	case on:
-		return ear.Stay(c.end)
+		return receiver.Stay(c.end)
 	default:
-		return ear.Leave()
+		return receiver.Leave()
 	}
 }
 
@@ -196,8 +196,8 @@ func (c *nicHandle) Repeat(ctx context.Context, said [][]byte) (questions int, e
 func (c *nicHandle) repeat(said [][]byte) (questions int, done bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if ear := c.listener(); ear != nil {
-		return ear.Repeat(c.end, said)
+	if receiver := c.listener(); receiver != nil {
+		return receiver.Repeat(c.end, said)
 	}
 	return 0, true, nil
 }
@@ -228,7 +228,7 @@ func (h *Dom0) WireGuard() hypervisor.WireGuard { return &h.wireGuard }
 
 // Connected looks at the bridges of the guests' cards, after it has given their trunks the guests' VLANs.
 func (h *Dom0) Connected(definitions []hypervisor.Definition) (bool, error) {
-	var all []detour.Network
+	var all []redirect.Network
 	var failures error
 	for _, definition := range definitions {
 		nics, err := nicsOf(definition)
@@ -254,7 +254,7 @@ func (h *Dom0) Carry(definition hypervisor.Definition, t hypervisor.Tunnel) erro
 		way, e := tunnelOf(t, nic.ID)
 		if e == nil {
 			h.carried[way.Number] = true
-			e = detour.CarryOn(networkOf(nic), way)
+			e = redirect.CarryOn(networkOf(nic), way)
 		}
 		err = errors.Join(err, e)
 	}
@@ -266,7 +266,7 @@ func (h *Dom0) Drop(vm model.VMID) (err error) {
 	for number := range mostNICs {
 		way, e := tunnelOf(hypervisor.Tunnel{VM: vm}, number)
 		if e == nil && h.carried[way.Number] {
-			e = detour.Drop(way.Number)
+			e = redirect.Drop(way.Number)
 			h.carried[way.Number] = e != nil
 		}
 		err = errors.Join(err, e)

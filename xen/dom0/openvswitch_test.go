@@ -9,7 +9,7 @@ import (
 
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/hypervisor/xlcfg"
-	"holdfast/xen/network/detour"
+	"holdfast/xen/network/redirect"
 	"holdfast/xen/testbed/ovstest"
 )
 
@@ -49,7 +49,7 @@ func TestChangeOfTheDatapathIsNoticed(t *testing.T) {
 	h := ovstest.Start(t, "hf-ovs-change")
 	h.Sh("ovs-vsctl --no-wait add-br sw0 -- add-br sw1 -- add-br xapi1 sw0 30")
 	host := &Dom0{}
-	h.Do(func() error { host.links = detour.Watch(); return nil })
+	h.Do(func() error { host.links = redirect.Watch(); return nil })
 	defer host.links.Close()
 	bypass := func(bridge string) (cause string) {
 		h.Do(func() error {

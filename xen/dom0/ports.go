@@ -8,12 +8,12 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/network/detour"
+	"holdfast/xen/network/redirect"
 )
 
 // watchLinks goes on with what an earlier daemon has seen since the host booted.
-func watchLinks(folder string) *detour.Links {
-	links := detour.Watch()
+func watchLinks(folder string) *redirect.Links {
+	links := redirect.Watch()
 	if err := links.Remember(filepath.Join(folder, "ports.json"), "/"); err != nil && !os.IsNotExist(err) {
 		slog.Warn("ports that have left their bridges while no daemon ran are not attached again", "error", err)
 	}

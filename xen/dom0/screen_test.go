@@ -10,7 +10,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"holdfast/xen/hypervisor/xlcfg"
-	"holdfast/xen/testbed/spaces"
+	"holdfast/xen/testbed/netns"
 )
 
 func TestScreenNIC(t *testing.T) {
@@ -66,9 +66,9 @@ func TestDefaultBridgeIsLookedFor(t *testing.T) {
 }
 
 func TestRenamedCardIsFound(t *testing.T) {
-	spaces.Need(t)
-	host := spaces.Host(t, "hf-vifname")
-	spaces.Sh(t, "ip -n hf-vifname link add web0 type veth peer name guest")
+	netns.Need(t)
+	host := netns.Host(t, "hf-vifname")
+	netns.Sh(t, "ip -n hf-vifname link add web0 type veth peer name guest")
 	var nic netlink.Link
 	var first, again, found, absent error
 	host(func() {

@@ -71,7 +71,7 @@ An export whose data may be outdated or inconsistent, such as a disk that has a 
 	flags.StringVar(&f.controller, "controller", "", "ide or ahci, for its emulated disks (default: ide)")
 	flags.UintSliceVar(&f.vlans, "vlan", nil, "a list with the VLAN of each NIC, or 0 for none")
 	flags.Lookup("vlan").DefValue = "" // or the help would show an empty list
-	flags.StringVar(&f.format, "format", "", "the format of the images: "+strings.Join(vmsource.ImageFormats, ", ")+" (default: detected)")
+	flags.StringVar(&f.format, "format", "", "the format of the images: "+strings.Join(convert.ImageFormats, ", ")+" (default: detected)")
 	flags.BoolVar(&f.force, "force", false, "accept an export whose data may be outdated or inconsistent")
 	flags.StringArrayVar(&f.settings, "set", nil, "another setting of xl.cfg(5), as KEY=VALUE; may be repeated")
 	return cmd
@@ -82,7 +82,7 @@ func (o *submission) importVM(ctx context.Context, paths []string, f *importFlag
 	if err != nil {
 		return err
 	}
-	source, err := vmsource.Open(ctx, paths, f.format, o.In)
+	source, err := convert.Open(ctx, paths, f.format, o.In)
 	switch {
 	case err == nil:
 		defer source.Close()
@@ -158,7 +158,7 @@ func (f *importFlags) check() (settings []xlcfg.Setting, err error) {
 		return nil, err
 	}
 	if err := cmp.Or(oneOf("type", f.guestType, xlcfg.TypeHVM, xlcfg.TypePVH, xlcfg.TypePV),
-		oneOf("firmware", f.firmware, "bios", "uefi"), oneOf("format", f.format, vmsource.ImageFormats...), f.bridges.check()); err != nil {
+		oneOf("firmware", f.firmware, "bios", "uefi"), oneOf("format", f.format, convert.ImageFormats...), f.bridges.check()); err != nil {
 		return nil, err
 	}
 	f.os, f.controller = strings.ToLower(f.os), strings.ToLower(f.controller)
@@ -188,7 +188,7 @@ func (f *importFlags) check() (settings []xlcfg.Setting, err error) {
 }
 
 // apply changes an exported VM as the flags say.
-func (f *importFlags) apply(vm *vmsource.VM) error {
+func (f *importFlags) apply(vm *convert.VM) error {
 	if vm.Name = cmp.Or(f.name, vm.Name); vm.Name == "" {
 		return errors.New("the exported VM has no usable name; give it one with --name")
 	}
@@ -208,7 +208,7 @@ func (f *importFlags) apply(vm *vmsource.VM) error {
 		vm.UEFI = f.firmware == "uefi"
 	}
 	if vm.OnlyDisks || len(vm.NICs) == 0 { // the flags say how many it has
-		vm.NICs = make([]vmsource.NIC, max(len(vm.NICs), len(f.bridges), len(f.macs), len(f.vlans)))
+		vm.NICs = make([]convert.NIC, max(len(vm.NICs), len(f.bridges), len(f.macs), len(f.vlans)))
 	}
 	if err := f.applyMACs(vm); err != nil {
 		return err
@@ -222,7 +222,7 @@ func (f *importFlags) apply(vm *vmsource.VM) error {
 
 // leaveOutUnplugged removes the NICs that were not connected, unless --bridge names a bridge for every NIC. The VM boots at once, and
 // may have been kept off that network for a reason.
-func (f *importFlags) leaveOutUnplugged(vm *vmsource.VM) {
+func (f *importFlags) leaveOutUnplugged(vm *convert.VM) {
 	keep := len(f.bridges) == len(vm.NICs)
 	for i, nic := range vm.NICs {
 		outcome := "is left out. To connect it, name a bridge for each NIC with --bridge"
@@ -233,17 +233,17 @@ func (f *importFlags) leaveOutUnplugged(vm *vmsource.VM) {
 			vm.Warnings = append(vm.Warnings, fmt.Sprintf("NIC %d was not connected to its network %.40q, and %s.", i, nic.Network, outcome))
 		}
 	}
-	vm.NICs = slices.DeleteFunc(vm.NICs, func(nic vmsource.NIC) bool { return nic.Unplugged && !keep })
+	vm.NICs = slices.DeleteFunc(vm.NICs, func(nic convert.NIC) bool { return nic.Unplugged && !keep })
 }
 
-func (f *importFlags) applyBridges(nics []vmsource.NIC) error {
+func (f *importFlags) applyBridges(nics []convert.NIC) error {
 	var networks []string
 	for _, nic := range nics {
 		networks = append(networks, nic.Network)
 	}
 	setsNICs := slices.ContainsFunc(f.settings, func(text string) bool { return xlSetting.FindStringSubmatch(text)[1] == "vif" })
 	switch chosen := len(f.bridges)+len(f.vlans) > 0 || setsNICs; {
-	case !chosen && slices.ContainsFunc(nics, vmsource.NIC.NeedsNetwork):
+	case !chosen && slices.ContainsFunc(nics, convert.NIC.NeedsNetwork):
 		return fmt.Errorf("the VM's NICs were on %.40q, and the default bridge may be another network; "+
 			"name a bridge or a VLAN for each with --bridge or --vlan", networks)
 	case !setsNICs && len(f.bridges) <= 1 && joinsNetworks(nics):
@@ -259,13 +259,13 @@ func (f *importFlags) applyBridges(nics []vmsource.NIC) error {
 }
 
 // joinsNetworks reports whether one bridge for all NICs would join networks that were apart.
-func joinsNetworks(nics []vmsource.NIC) bool {
-	return slices.ContainsFunc(nics, func(a vmsource.NIC) bool {
-		return slices.ContainsFunc(nics, func(b vmsource.NIC) bool { return a.Network != b.Network && a.VLAN == b.VLAN })
+func joinsNetworks(nics []convert.NIC) bool {
+	return slices.ContainsFunc(nics, func(a convert.NIC) bool {
+		return slices.ContainsFunc(nics, func(b convert.NIC) bool { return a.Network != b.Network && a.VLAN == b.VLAN })
 	})
 }
 
-func (f *importFlags) applyVLANs(nics []vmsource.NIC) error {
+func (f *importFlags) applyVLANs(nics []convert.NIC) error {
 	if len(f.vlans) > 0 && len(f.vlans) != len(nics) {
 		return fmt.Errorf("--vlan names %d VLANs, and the number of NICs is %d; give 0 for a NIC without one", len(f.vlans), len(nics))
 	}
@@ -275,7 +275,7 @@ func (f *importFlags) applyVLANs(nics []vmsource.NIC) error {
 	return nil
 }
 
-func (f *importFlags) applyMACs(vm *vmsource.VM) (err error) {
+func (f *importFlags) applyMACs(vm *convert.VM) (err error) {
 	if len(f.macs) == 0 {
 		return nil
 	}
@@ -286,7 +286,7 @@ func (f *importFlags) applyMACs(vm *vmsource.VM) (err error) {
 	for i := range vm.NICs {
 		if mac := f.macs[min(i, len(f.macs)-1)]; mac == "new" {
 			vm.NICs[i].MAC = ""
-		} else if vm.NICs[i].MAC, err = vmsource.ParseMAC(mac); err != nil {
+		} else if vm.NICs[i].MAC, err = convert.ParseMAC(mac); err != nil {
 			return fmt.Errorf("--mac: %w", err)
 		}
 	}
@@ -294,7 +294,7 @@ func (f *importFlags) applyMACs(vm *vmsource.VM) (err error) {
 }
 
 // showReading shows how much of a source was read, until the returned function is called.
-func (o *submission) showReading(source *vmsource.Source) (stop func()) {
+func (o *submission) showReading(source *convert.Source) (stop func()) {
 	meter, stopped := o.meter(), make(chan struct{})
 	go func() {
 		for {

@@ -60,7 +60,7 @@ func TestImportOfAnOutdatedDiskNeedsForce(t *testing.T) {
 
 func TestImportPutsNoOtherNetworkOnTheDefaultBridge(t *testing.T) {
 	apply := func(network string, flags importFlags) error {
-		return flags.apply(&vmsource.VM{Name: "db", MemoryMiB: 1, NICs: []vmsource.NIC{{Network: network}}})
+		return flags.apply(&convert.VM{Name: "db", MemoryMiB: 1, NICs: []convert.NIC{{Network: network}}})
 	}
 	require.ErrorContains(t, apply("DMZ", importFlags{}), "name a bridge or a VLAN")
 	require.NoError(t, apply("DMZ", importFlags{vlans: []uint{30}}))
@@ -70,7 +70,7 @@ func TestImportPutsNoOtherNetworkOnTheDefaultBridge(t *testing.T) {
 
 func TestImportJoinsNetworksOnlyOnRequest(t *testing.T) {
 	apply := func(flags importFlags) error {
-		return flags.apply(&vmsource.VM{Name: "db", MemoryMiB: 1, NICs: []vmsource.NIC{{Network: "VM Network"}, {Network: "DMZ"}}})
+		return flags.apply(&convert.VM{Name: "db", MemoryMiB: 1, NICs: []convert.NIC{{Network: "VM Network"}, {Network: "DMZ"}}})
 	}
 	require.ErrorContains(t, apply(importFlags{bridges: bridgeList{"br0"}}), "would become one")
 	require.ErrorContains(t, apply(importFlags{vlans: []uint{0, 0}}), "would become one")

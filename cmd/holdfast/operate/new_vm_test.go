@@ -167,9 +167,9 @@ func TestConfigurationCannotControlTheTerminal(t *testing.T) {
 }
 
 func TestUnpluggedNICIsConnectedOnlyOnRequest(t *testing.T) {
-	office := vmsource.NIC{Network: "Office", Bridge: "br0"}
-	for bridges, want := range map[string][]vmsource.NIC{"br0": {office}, "br1 br0": {{Network: "DMZ", Bridge: "br1", Unplugged: true}, office}} {
-		vm := vmsource.VM{Name: "db", MemoryMiB: 1, NICs: []vmsource.NIC{{Network: "DMZ", Unplugged: true}, {Network: "Office"}}}
+	office := convert.NIC{Network: "Office", Bridge: "br0"}
+	for bridges, want := range map[string][]convert.NIC{"br0": {office}, "br1 br0": {{Network: "DMZ", Bridge: "br1", Unplugged: true}, office}} {
+		vm := convert.VM{Name: "db", MemoryMiB: 1, NICs: []convert.NIC{{Network: "DMZ", Unplugged: true}, {Network: "Office"}}}
 		require.NoError(t, (&importFlags{bridges: strings.Fields(bridges)}).apply(&vm))
 		require.Equal(t, want, vm.NICs)
 		require.Contains(t, vm.Warnings[0], "NIC 0 was not connected")

@@ -76,7 +76,7 @@ func readExport(ctx context.Context, folder string, files []string, disks uint8)
 	if err := checkInside(files); err != nil {
 		return nil, err
 	}
-	source, err := vmsource.Open(ctx, files, "", os.Stdin)
+	source, err := convert.Open(ctx, files, "", os.Stdin)
 	if err != nil {
 		return nil, err
 	}
@@ -116,7 +116,7 @@ func checkInside(files []string) error {
 	}
 	defer root.Close()
 	for _, name := range files {
-		if name == vmsource.Stdin {
+		if name == convert.Stdin {
 			continue
 		}
 		if info, err := root.Stat(name); err != nil {
@@ -128,7 +128,7 @@ func checkInside(files []string) error {
 	return nil
 }
 
-func inheritedDisks(disks []vmsource.Disk, count int) ([]*os.File, error) {
+func inheritedDisks(disks []convert.Disk, count int) ([]*os.File, error) {
 	errChanged := errors.New("the export has changed since it was inspected")
 	if count != len(disks) {
 		return nil, errChanged
@@ -145,7 +145,7 @@ func inheritedDisks(disks []vmsource.Disk, count int) ([]*os.File, error) {
 }
 
 // reportPercent prints the progress until stop is called. If the daemon has ended, the broken pipe ends this program too.
-func reportPercent(source *vmsource.Source) (stop func()) {
+func reportPercent(source *convert.Source) (stop func()) {
 	stopped := make(chan struct{})
 	var reporting sync.WaitGroup
 	reporting.Go(func() {
@@ -165,7 +165,7 @@ func reportPercent(source *vmsource.Source) (stop func()) {
 	}
 }
 
-func previewOf(vm *vmsource.VM) *v1.ExportPreview {
+func previewOf(vm *convert.VM) *v1.ExportPreview {
 	preview := &v1.ExportPreview{
 		Name: vm.Name, Uuid: vm.UUID, Os: vm.OS, Firmware: "bios", ClockOffset: vm.ClockOffset,
 		MemoryMib: uint32(min(vm.MemoryMiB, math.MaxUint32)), Vcpus: uint32(min(vm.VCPUs, math.MaxUint32)),

@@ -123,7 +123,7 @@ func (r *restoring) run(ctx context.Context) error {
 func (r *restoring) open(ctx context.Context, from io.Reader) (err error) {
 	head := &headRecorder{}
 	r.backup, err = interruptible(ctx, func() (_ *api.ArchiveReader, err error) {
-		if from, err = vmsource.Decompress(from); err != nil {
+		if from, err = convert.Decompress(from); err != nil {
 			return nil, err
 		}
 		return api.NewArchiveReader(io.TeeReader(from, head))

@@ -135,7 +135,7 @@ func OfTwin(t hypervisor.Twin) Twin {
 	return Twin{t, as[hypervisor.Configurable](t), as[hypervisor.TransparentTwin](t), as[hypervisor.FeatureChecker](t)}
 }
 
-// FullNIC has the optional method of hypervisor.Card, which package guestnet looks for in any kind of NIC.
+// FullNIC has the optional method of hypervisor.NIC, which package guestnet looks for in any kind of NIC.
 type FullNIC interface {
 	hypervisor.NIC
 	Marks() int

@@ -111,7 +111,7 @@ func runLine(workDir string, environment, command []string) string {
 			words = append(words, variable)
 		}
 	}
-	words = append(words, "HOLDFAST_REQUIRE_KERNEL=1") // see spaces.Unsupported
+	words = append(words, "HOLDFAST_REQUIRE_KERNEL=1") // see netns.Unsupported
 	words = append(words, command...)
 	for i, word := range words {
 		words[i] = "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"

@@ -12,15 +12,15 @@ import (
 
 	"holdfast/xen/machine/program"
 	"holdfast/xen/member"
-	"holdfast/xen/testbed/spaces"
+	"holdfast/xen/testbed/netns"
 )
 
 // newNetworked returns a fixture in a network namespace. eno1 is in xenbr0, and eno2 and eno3 are unused.
 func newNetworked(t *testing.T) *fixture {
-	spaces.Need(t)
+	netns.Need(t)
 	f := newFixture(t)
 	namespace := "hf-" + rand.Text()
-	spaces.Host(t, namespace)
+	netns.Host(t, namespace)
 	f.programs["ip"] = func(input string, args []string) (string, error) {
 		return program.Exec(input, "ip", append([]string{"-netns", namespace}, args...)...)
 	}

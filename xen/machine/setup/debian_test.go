@@ -6,15 +6,15 @@ import (
 
 	"github.com/stretchr/testify/assert"
 
-	"holdfast/xen/testbed/spaces"
+	"holdfast/xen/testbed/netns"
 )
 
 func TestAddressOnManagementVLAN(t *testing.T) {
-	spaces.Need(t)
+	netns.Need(t)
 	name := "hf-" + rand.Text()
-	inside := spaces.Host(t, name)
+	inside := netns.Host(t, name)
 	// Only the name makes a VLAN device here, so the kernel needs no 802.1Q.
-	spaces.Sh(t, "host="+name+`
+	netns.Sh(t, "host="+name+`
 ip -n $host link add name eth1 type veth peer name xenbr0.30
 ip -n $host link add name xenbr0 type bridge
 ip -n $host address add 192.168.9.1/24 dev eth1

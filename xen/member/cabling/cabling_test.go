@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/vishvananda/netlink"
 
-	"holdfast/xen/testbed/spaces"
+	"holdfast/xen/testbed/netns"
 )
 
 // Both hosts have eth0 in their bridge and eth3 spare on the management network. eth1 and eth2 are cabled crosswise. eth4 is cabled
@@ -39,11 +39,11 @@ ip -n $a route add default via 10.0.0.1
 `
 
 func TestCablesAreFoundAndAssigned(t *testing.T) {
-	spaces.Need(t)
+	netns.Need(t)
 	id := "hf-" + rand.Text()
-	inside := []func(func()){spaces.Host(t, id+"a"), spaces.Host(t, id+"b")}
-	spaces.Host(t, id+"lan")
-	sh := func(text string) string { return spaces.Sh(t, "a="+id+"a b="+id+"b lan="+id+"lan\n"+text) }
+	inside := []func(func()){netns.Host(t, id+"a"), netns.Host(t, id+"b")}
+	netns.Host(t, id+"lan")
+	sh := func(text string) string { return netns.Sh(t, "a="+id+"a b="+id+"b lan="+id+"lan\n"+text) }
 	sh(wiring)
 	hosts := []Host{{t.TempDir(), "veth"}, {t.TempDir(), "veth"}}
 	var reports [2]Report

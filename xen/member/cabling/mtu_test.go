@@ -12,7 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/testbed/spaces"
+	"holdfast/xen/testbed/netns"
 	"holdfast/xen/testbed/tools"
 )
 
@@ -33,10 +33,10 @@ var linkEnds = map[string]End{
 
 // newSwitchedLink assigns the ends of a and b.
 func newSwitchedLink(t *testing.T) *switchedLink {
-	spaces.Need(t)
+	netns.Need(t)
 	l := &switchedLink{t: t, id: "hf-" + rand.Text(), inside: map[string]func(func()){}}
 	for _, name := range []string{"lan", "a", "b", "c"} {
-		l.inside[name] = spaces.Host(t, l.id+name)
+		l.inside[name] = netns.Host(t, l.id+name)
 	}
 	// A veth passes a batch of TCP segments whatever its MTU is, so each batch has only one.
 	l.sh(`ip -n ${id}lan link add name switch up type bridge
@@ -49,7 +49,7 @@ done`)
 	return l
 }
 
-func (l *switchedLink) sh(text string) string { return spaces.Sh(l.t, "id="+l.id+"\n"+text) }
+func (l *switchedLink) sh(text string) string { return netns.Sh(l.t, "id="+l.id+"\n"+text) }
 
 func (l *switchedLink) assign(name string) Host {
 	host := Host{Folder: l.t.TempDir(), Kind: "veth"}

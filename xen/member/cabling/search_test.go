@@ -9,17 +9,17 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/testbed/spaces"
+	"holdfast/xen/testbed/netns"
 )
 
 // The switch runs the kernel's spanning tree, with its shortest delay: a port forwards 4 s after it has come up. eth2 has no carrier,
 // so the search does not wait for it.
 func TestSearchWaitsForTheSpanningTree(t *testing.T) {
-	spaces.Need(t)
+	netns.Need(t)
 	id := "hf-" + rand.Text()
-	a, b := spaces.Host(t, id+"a"), spaces.Host(t, id+"b")
-	spaces.Host(t, id+"lan")
-	spaces.Sh(t, "a="+id+"a b="+id+"b lan="+id+"lan"+`
+	a, b := netns.Host(t, id+"a"), netns.Host(t, id+"b")
+	netns.Host(t, id+"lan")
+	netns.Sh(t, "a="+id+"a b="+id+"b lan="+id+"lan"+`
 ip -n $lan link add name switch up type bridge forward_delay 200 stp_state 1
 ip -n $lan link add name port1 up master switch type veth peer name eth1 netns $a
 ip -n $lan link add name port2 up master switch type veth peer name eth1 netns $b

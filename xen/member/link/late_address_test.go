@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/engine/model"
-	"holdfast/xen/testbed/spaces"
+	"holdfast/xen/testbed/netns"
 )
 
 // lateNetwork lacks its address at first.
@@ -47,9 +47,9 @@ func TestLinkIsTakenWhenItsAddressAppears(t *testing.T) {
 }
 
 func TestKernelReportsAMissingAddress(t *testing.T) {
-	spaces.Need(t)
-	enter := spaces.Host(t, "hf-late")
-	spaces.Sh(t, "ip -n hf-late link set lo up")
+	netns.Need(t)
+	enter := netns.Host(t, "hf-late")
+	netns.Sh(t, "ip -n hf-late link set lo up")
 	var err error
 	enter(func() { _, err = tcp{}.Listen(t.Context(), "192.0.2.1:9470") })
 	require.ErrorIs(t, err, unix.EADDRNOTAVAIL)

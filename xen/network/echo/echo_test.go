@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
-	"holdfast/xen/testbed/spaces"
+	"holdfast/xen/testbed/netns"
 )
 
 const (
@@ -33,11 +33,11 @@ type pair struct {
 
 // onPair runs a test over IPv4 and IPv6. The secondary has its address on a bridge.
 func onPair(t *testing.T, test func(*pair)) {
-	spaces.Need(t)
+	netns.Need(t)
 	for from, to := range map[string]string{"10.1.1.1": "10.1.1.2:9470", "fd00::1": "[fd00::2]:9470"} {
 		t.Run(from, func(t *testing.T) {
-			p := &pair{t, spaces.Host(t, "hf-asks"), spaces.Host(t, "hf-echoes"), netip.MustParseAddr(from), netip.MustParseAddrPort(to)}
-			spaces.Sh(t, fmt.Sprintf(`
+			p := &pair{t, netns.Host(t, "hf-asks"), netns.Host(t, "hf-echoes"), netip.MustParseAddr(from), netip.MustParseAddrPort(to)}
+			netns.Sh(t, fmt.Sprintf(`
 ip netns exec hf-asks sh -c 'echo 0 >/proc/sys/net/ipv6/conf/default/accept_dad'
 ip netns exec hf-echoes sh -c 'echo 0 >/proc/sys/net/ipv6/conf/default/accept_dad'
 ip -n hf-asks link add eth1 type veth peer name eth1 netns hf-echoes
@@ -57,7 +57,7 @@ func (p *pair) listen(owner string) *Responder {
 	require.NoError(p, err)
 	p.Cleanup(func() { p.secondary(func() { _ = r.Close() }) })
 	if p.secondary(func() { err = r.Listen(p.to) }); errors.Is(err, unix.ENOENT) {
-		spaces.Unsupported(p, err) // the kernel lacks a module
+		netns.Unsupported(p, err) // the kernel lacks a module
 	}
 	require.NoError(p, err)
 	return r
@@ -100,7 +100,7 @@ func TestKernelAnswersUntilTheWithdrawal(t *testing.T) {
 		var err error
 		p.secondary(func() { err = r.Close() })
 		require.NoError(p, err)
-		require.Empty(p, spaces.Sh(p.T, "tc -n hf-echoes filter show dev br0 ingress"))
+		require.Empty(p, netns.Sh(p.T, "tc -n hf-echoes filter show dev br0 ingress"))
 		p.isSilent(ofAnother[1])
 	})
 }
@@ -181,14 +181,14 @@ func TestAnswersEndWithTheProcess(t *testing.T) {
 		require.Eventually(p, func() bool { return errors.Is(a.Ask(ticket, moment), unix.ECONNREFUSED) }, patience, time.Millisecond)
 
 		p.answers(p.listen(owner).Issue(1)[0])
-		filters := spaces.Sh(p.T, "tc -n hf-echoes filter show dev br0 ingress")
+		filters := netns.Sh(p.T, "tc -n hf-echoes filter show dev br0 ingress")
 		require.Equal(p, 1, strings.Count(filters, "holdfast-barriers"), filters)
 	})
 }
 
 // CAP_BPF is enough to answer, but listing the maps takes CAP_SYS_ADMIN.
 func TestNoResponderThatWithdrawAllCannotFind(t *testing.T) {
-	spaces.Need(t)
+	netns.Need(t)
 	runtime.LockOSThread() // the thread ends with the test
 	header, sets := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, [2]unix.CapUserData{}
 	require.NoError(t, unix.Capget(&header, &sets[0]))
@@ -230,11 +230,11 @@ func TestFullMapIssuesFewer(t *testing.T) {
 func TestListenFollowsTheAddress(t *testing.T) {
 	onPair(t, func(p *pair) {
 		r, address := p.listen(owner), p.to.Addr().String()+"/24"
-		spaces.Sh(p.T, "ip -n hf-echoes address flush dev br0")
+		netns.Sh(p.T, "ip -n hf-echoes address flush dev br0")
 		var err error
 		p.secondary(func() { err = r.Listen(p.to) })
 		require.ErrorContains(p, err, "no Ethernet device has the address")
-		spaces.Sh(p.T, "ip -n hf-echoes link set eth1 nomaster; ip -n hf-echoes address add "+address+" dev eth1")
+		netns.Sh(p.T, "ip -n hf-echoes link set eth1 nomaster; ip -n hf-echoes address add "+address+" dev eth1")
 		p.secondary(func() { err = r.Listen(p.to) })
 		require.NoError(p, err)
 		p.answers(r.Issue(1)[0])

@@ -12,9 +12,9 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"holdfast/xen/network/detour"
+	"holdfast/xen/network/redirect"
 	"holdfast/xen/network/tunnel"
-	"holdfast/xen/testbed/spaces"
+	"holdfast/xen/testbed/netns"
 )
 
 const (
@@ -46,9 +46,9 @@ type switchPorts struct {
 }
 
 func newSwitchPorts(t *testing.T) *switchPorts {
-	spaces.Need(t)
-	s := &switchPorts{T: t, a: spaces.Host(t, "hf-bpdu-a"), b: spaces.Host(t, "hf-bpdu-b")}
-	spaces.Sh(t, `
+	netns.Need(t)
+	s := &switchPorts{T: t, a: netns.Host(t, "hf-bpdu-a"), b: netns.Host(t, "hf-bpdu-b")}
+	netns.Sh(t, `
 for host in a b; do
 	ip="ip -n hf-bpdu-$host"
 	$ip link add name xenbr0 up type bridge stp_state 0
@@ -80,8 +80,8 @@ func packetSocket(t *testing.T, device string) int {
 // redirect leads the guest's traffic through b.
 func (s *switchPorts) redirect() {
 	a, b := net.IPv4(10, 9, 1, 1), net.IPv4(10, 9, 1, 2)
-	s.b(func() { require.NoError(s, detour.Carry("xenbr0", tunnel.Tunnel{Number: 7, Here: b, There: a})) })
-	s.a(func() { require.NoError(s, detour.Lead("vif7.0", tunnel.Tunnel{Number: 7, Here: a, There: b})) })
+	s.b(func() { require.NoError(s, redirect.Carry("xenbr0", tunnel.Tunnel{Number: 7, Here: b, There: a})) })
+	s.a(func() { require.NoError(s, redirect.Lead("vif7.0", tunnel.Tunnel{Number: 7, Here: a, There: b})) })
 }
 
 // arriving has the guest send BPDUs with and without a VLAN tag, and other frames. It returns the destinations that reach a port.
@@ -154,7 +154,7 @@ func onOneCPU(t *testing.T) {
 // This needs only a queue, and so also runs on a kernel without sch_plug and cls_matchall.
 func TestBPDUsReachNoUplinkAndNoTunnel(t *testing.T) {
 	s := newSwitchPorts(t)
-	spaces.Sh(t, `
+	netns.Sh(t, `
 ip -n hf-bpdu-a link add hf7.0 up type ifb
 tc -n hf-bpdu-a qdisc add dev hf7.0 clsact
 tc -n hf-bpdu-a qdisc add dev vif7.0 clsact
@@ -211,14 +211,14 @@ func TestKernelDropsBPDUsAtEveryLevel(t *testing.T) {
 				require.Equal(t, want, s.arriving(s.portB, func() {}), "without a daemon")
 			})
 			if !supported {
-				spaces.Unsupported(t, "the kernel lacks a module of the plug")
+				netns.Unsupported(t, "the kernel lacks a module of the plug")
 			}
 		})
 	}
 }
 
 func TestBypassDropsBPDUs(t *testing.T) {
-	spaces.Need(t) // and so it may load programs
+	netns.Need(t) // and so it may load programs
 	b, err := newBypass()
 	require.NoError(t, err)
 	defer b.close()

@@ -10,14 +10,14 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"holdfast/xen/testbed/spaces"
+	"holdfast/xen/testbed/netns"
 )
 
 // TestBell: it rings for what the guest sends, once however much that is, and also when its card was down meanwhile.
 func TestBell(t *testing.T) {
-	spaces.Need(t)
-	host := spaces.Host(t, "hf-bell")
-	spaces.Sh(t, `
+	netns.Need(t)
+	host := netns.Host(t, "hf-bell")
+	netns.Sh(t, `
 ip -n hf-bell link add vif7.0 type veth peer name guest
 for end in vif7.0 guest; do ip -n hf-bell link set $end addrgenmode none; ip -n hf-bell link set $end up; done`)
 	host(func() {
@@ -65,9 +65,9 @@ for end in vif7.0 guest; do ip -n hf-bell link set $end addrgenmode none; ip -n 
 
 // withBell runs a test with a bell on a veth pair. send sends a frame as the guest, and returns when the bell's socket has seen it.
 func withBell(t *testing.T, test func(b *bell, send func(frame []byte))) {
-	spaces.Need(t)
-	host := spaces.Host(t, "hf-acks")
-	spaces.Sh(t, `
+	netns.Need(t)
+	host := netns.Host(t, "hf-acks")
+	netns.Sh(t, `
 ip -n hf-acks link add vif7.0 type veth peer name guest
 for end in vif7.0 guest; do ip -n hf-acks link set $end addrgenmode none; ip -n hf-acks link set $end up; done`)
 	host(func() {
@@ -157,9 +157,9 @@ func TestBellTellsBareAcksFromReplies(t *testing.T) {
 // MSG_ZEROCOPY lends pages to the kernel as xen-netback does, and reports when they come back. A token bucket that takes 20 minutes
 // for a packet stands in for the plug, which many kernels lack.
 func TestHeldPacketsDoNotPinTheSendersPages(t *testing.T) {
-	spaces.Need(t)
-	host, guest := spaces.Host(t, "hf-pin"), spaces.Host(t, "hf-pin-guest")
-	spaces.Sh(t, `
+	netns.Need(t)
+	host, guest := netns.Host(t, "hf-pin"), netns.Host(t, "hf-pin-guest")
+	netns.Sh(t, `
 ip -n hf-pin link add vif7.0 up type veth peer name guest netns hf-pin-guest
 ip -n hf-pin link add hf7.0 up type ifb
 tc -n hf-pin qdisc add dev hf7.0 root tbf rate 8bit burst 1300 limit 100000

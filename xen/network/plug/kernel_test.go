@@ -10,7 +10,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"holdfast/xen/testbed/spaces"
+	"holdfast/xen/testbed/netns"
 )
 
 // wire is a guest's NIC on the real kernel. Each of its frames carries a number.
@@ -25,9 +25,9 @@ const testProtocol = 0x88b5 // IEEE 802, for local experiments
 
 // onWire runs a test with a plug on a veth pair. It is skipped unless the kernel has sch_plug and sch_prio.
 func onWire(t *testing.T, test func(*wire, *Plug)) {
-	spaces.Need(t)
-	host := spaces.Host(t, "hf-wire")
-	spaces.Sh(t, `
+	netns.Need(t)
+	host := netns.Host(t, "hf-wire")
+	netns.Sh(t, `
 ip -n hf-wire link add vif7.0 type veth peer name guest
 ip -n hf-wire link set vif7.0 up
 ip -n hf-wire link set guest up`)
@@ -48,7 +48,7 @@ ip -n hf-wire link set guest up`)
 		test(w, p)
 	})
 	if !supported {
-		spaces.Unsupported(t, "the kernel lacks a module of the plug")
+		netns.Unsupported(t, "the kernel lacks a module of the plug")
 	}
 }
 
@@ -191,7 +191,7 @@ func TestKernelDowngradeAndUpgrade(t *testing.T) {
 func TestKernelBypassIsFoundAndEnded(t *testing.T) {
 	onWire(t, func(w *wire, p *Plug) {
 		verify := func(change string) bool {
-			spaces.Sh(t, change)
+			netns.Sh(t, change)
 			bypassed, err := p.Verify()
 			require.NoError(t, err)
 			return bypassed
@@ -212,7 +212,7 @@ func TestKernelKeepsItsCountsWhenThinningBegins(t *testing.T) {
 	onWire(t, func(w *wire, p *Plug) {
 		marked := w.epoch(p)
 		if err := p.ThinAcks(true); err != nil {
-			spaces.Unsupported(t, "the kernel cannot thin ACKs:", err)
+			netns.Unsupported(t, "the kernel cannot thin ACKs:", err)
 		}
 		w.send()
 		require.NoError(t, p.Release())
@@ -231,7 +231,7 @@ func TestKernelReleasesNothingEarlyAfterAnUpgrade(t *testing.T) {
 		require.NoError(t, p.Hold())
 		marked := w.epoch(p)
 		if err := p.ThinAcks(true); err != nil {
-			spaces.Unsupported(t, "the kernel cannot thin ACKs:", err)
+			netns.Unsupported(t, "the kernel cannot thin ACKs:", err)
 		}
 		w.send()
 		require.NoError(t, p.Release())

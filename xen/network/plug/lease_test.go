@@ -10,13 +10,13 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/vishvananda/netlink"
 
-	"holdfast/xen/testbed/spaces"
+	"holdfast/xen/testbed/netns"
 )
 
 func TestBypassFollowsItsDeadline(t *testing.T) {
 	b, err := newBypass()
 	if errors.Is(err, os.ErrPermission) || errors.Is(err, errors.ErrUnsupported) || errors.Is(err, ebpf.ErrNotSupported) {
-		spaces.Unsupported(t, "BPF is not available:", err)
+		netns.Unsupported(t, "BPF is not available:", err)
 	}
 	require.NoError(t, err)
 	defer b.close()

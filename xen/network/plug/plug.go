@@ -106,7 +106,7 @@ func (p *Plug) insert() error {
 	return p.intercept(guest, earlier)
 }
 
-// ingress is where what the guest sends enters dom0. What it is sent leaves there too, which package overhear uses.
+// ingress is where what the guest sends enters dom0. What it is sent leaves there too, which package mirroring uses.
 //
 // It must not be a qdisc of the kind "ingress". Open vSwitch deletes that from its ports whenever it starts, but it names the kind in
 // its request, so the kernel refuses to delete a clsact (netdev_linux_set_policing in its lib/netdev-linux.c).

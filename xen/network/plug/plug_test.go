@@ -6,15 +6,15 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/testbed/spaces"
+	"holdfast/xen/testbed/netns"
 )
 
 // TestQueueWithoutPlugGetsOne: a queue that an earlier attempt left without its plug, for want of a module or of time, gets it now. Without it the
 // guest would speak freely, or not at all.
 func TestQueueWithoutPlugGetsOne(t *testing.T) {
-	spaces.Need(t)
-	host := spaces.Host(t, "hf-plug")
-	spaces.Sh(t, `
+	netns.Need(t)
+	host := netns.Host(t, "hf-plug")
+	netns.Sh(t, `
 ip -n hf-plug link add vif7.0 type veth peer name guest
 ip -n hf-plug link add hf7.0 type ifb`)
 	host(func() {

@@ -11,7 +11,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"holdfast/xen/testbed/spaces"
+	"holdfast/xen/testbed/netns"
 )
 
 // upload is a connection from a client with Linux, of which only the guest's ACKs are sent.
@@ -80,7 +80,7 @@ func TestKernelHoldsAWithheldAckLikeAnyOutput(t *testing.T) {
 			held := w.epoch(p)
 			require.NoError(t, p.Release())
 			w.expect(held)
-			spaces.Unsupported(t, "the plug works, but the kernel cannot thin ACKs:", err)
+			netns.Unsupported(t, "the plug works, but the kernel cannot thin ACKs:", err)
 		}
 		u := w.beginUpload(p, "vif7.0")
 		for range 2 {
@@ -120,9 +120,9 @@ func TestKernelHoldsAWithheldAckLikeAnyOutput(t *testing.T) {
 // withThinnedUpload runs a test with a plug whose queue holds nothing, so it needs no sch_plug. The guest has sent ACKs 1 to 5, and the
 // last of them is withheld. Another goroutine must use host to give the plug a command.
 func withThinnedUpload(t *testing.T, test func(u *upload, p *Plug, host func(func()))) {
-	spaces.Need(t)
-	host := spaces.Host(t, "hf-thinned")
-	spaces.Sh(t, `
+	netns.Need(t)
+	host := netns.Host(t, "hf-thinned")
+	netns.Sh(t, `
 ip -n hf-thinned link add vif7.0 type veth peer name guest
 ip -n hf-thinned link add queue type veth peer name exit
 for end in vif7.0 guest queue exit; do ip -n hf-thinned link set $end addrgenmode none; ip -n hf-thinned link set $end up; done
@@ -141,7 +141,7 @@ tc -n hf-thinned filter add dev vif7.0 ingress u32 match u32 0 0 action mirred e
 		require.NoError(t, err)
 		defer p.hangUp()
 		if err := p.ThinAcks(true); err != nil {
-			spaces.Unsupported(t, "the kernel cannot thin ACKs:", err)
+			netns.Unsupported(t, "the kernel cannot thin ACKs:", err)
 		}
 		w := &wire{T: t, guest: link("guest")}
 		w.out = w.socket("guest")

@@ -12,7 +12,7 @@ import (
 	"holdfast/xen/network/vlan"
 )
 
-// Package detour tests the wire on real devices. These are the ones that some kernels lack.
+// Package redirect tests the wire on real devices. These are the ones that some kernels lack.
 func TestVLANsAndBonds(t *testing.T) {
 	device := func(index int, name string, master, parent int) netlink.LinkAttrs {
 		return netlink.LinkAttrs{Index: index, Name: name, MasterIndex: master, ParentIndex: parent, HardwareAddr: make(net.HardwareAddr, 6), NetNsID: -1}

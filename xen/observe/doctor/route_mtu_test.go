@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/testbed/spaces"
+	"holdfast/xen/testbed/netns"
 )
 
 // routedFixture has the files of a fixture, and the kernel's routes.
@@ -16,13 +16,13 @@ type routedFixture struct{ fixture }
 func (routedFixture) RouteMTU(from, to netip.Addr) int { return Linux().RouteMTU(from, to) }
 
 func TestTheRouteLimitsTheMTU(t *testing.T) {
-	spaces.Need(t)
+	netns.Need(t)
 	name := "hf-" + rand.Text()
-	inside := spaces.Host(t, name)
+	inside := netns.Host(t, name)
 	system := routedFixture{newFixture("sys/class/net/eth1/mtu=9000")}
 	system.route = "eth1"
 	after := func(commands string) [2]int {
-		spaces.Sh(t, "ip netns exec "+name+" sh -ec '"+commands+"'")
+		netns.Sh(t, "ip netns exec "+name+" sh -ec '"+commands+"'")
 		var i netInterface
 		inside(func() { i = readInterface(system, netip.MustParseAddr("10.1.1.1"), netip.MustParseAddr("10.1.1.2")) })
 		return [2]int{i.MTU, i.DeviceMTU}

@@ -9,7 +9,7 @@
 // Before them, the runner checks the caller's role, and forwards a command that another host has to run. Inspect gathers what takes
 // time to find out: from other hosts, the hypervisor or devices. Plan decides from that and from the pool's state, and changes
 // nothing. The runner then asks package activity whether the command may overlap with what is under way, and checks the confirmation.
-// A dry run asks the host that would carry the plan out, and ends. Submit hands the engine the plan's model.Order. The type plan
+// A dry run asks the host that would carry the plan out, and ends. Submit hands the engine the plan's model.Command. The type plan
 // describes the rest.
 //
 // From begin on, an operation has a record that every member shows. The answer says that the pool has decided. If the command has a

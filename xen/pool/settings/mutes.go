@@ -30,7 +30,7 @@ const (
 type Mute struct {
 	Name   string    `json:"name,omitempty"` // empty: the whole pool
 	Kind   MuteKind  `json:"kind,omitempty"`
-	From   time.Time `json:"from,omitzero"` // set by MuteOrder
+	From   time.Time `json:"from,omitzero"` // set by MuteCommand
 	Until  time.Time `json:"until"`
 	Author string    `json:"author,omitempty"`
 	Reason string    `json:"reason,omitempty"`
@@ -77,7 +77,7 @@ func MuteCommand(n *node.Node, m Mute, now time.Time) (model.Command, error) {
 	return command, nil
 }
 
-// SetMute commits MuteOrder. It needs quorum, and is not for the loop.
+// SetMute commits MuteCommand. It needs quorum, and is not for the loop.
 func SetMute(ctx context.Context, n *node.Node, m Mute) error {
 	return n.Rewrite(ctx, func() (model.Command, error) { return MuteCommand(n, m, time.Now()) })
 }

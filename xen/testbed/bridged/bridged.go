@@ -11,9 +11,9 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/network/detour"
 	"holdfast/xen/network/netprobe"
 	"holdfast/xen/network/probewire"
+	"holdfast/xen/network/redirect"
 	"holdfast/xen/testbed/memory"
 )
 
@@ -54,11 +54,11 @@ func Rerun(t testing.TB, flags ...string) string {
 type Host struct {
 	*memory.Host
 	id    model.NodeID
-	links *detour.Links
+	links *redirect.Links
 }
 
 // NewHost returns one that lasts as long as the process.
-func NewHost(host *memory.Host, id model.NodeID) *Host { return &Host{host, id, detour.Watch()} }
+func NewHost(host *memory.Host, id model.NodeID) *Host { return &Host{host, id, redirect.Watch()} }
 
 func (h *Host) bridge(guest hypervisor.Definition) string {
 	return fmt.Sprintf("br%d-%d", h.id, guest.Name[len(guest.Name)-1]%networks)

@@ -11,7 +11,7 @@ import (
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon"
 	"holdfast/xen/testbed/bridged"
-	"holdfast/xen/testbed/spaces"
+	"holdfast/xen/testbed/netns"
 )
 
 // This runs after the init of member_features_test.go, and only in today's members.
@@ -42,16 +42,16 @@ func TestProbesWithAReleasedPartner(t *testing.T) {
 	// The upgrade shows that the probes are real: only they notice a switch port that keeps its carrier.
 	p.b.restartAs(today)
 	p.awaitRedundant(2)
-	spaces.Sh(t, "ip link set to2-0 nomaster")
+	netns.Sh(t, "ip link set to2-0 nomaster")
 	p.a.awaitToDo("probes to or from b are lost")
-	spaces.Sh(t, "ip link set to2-0 master switch0")
+	netns.Sh(t, "ip link set to2-0 master switch0")
 	p.awaitRedundant(2)
 
 	// After the downgrade, probes that used to arrive stay away.
 	p.b.restartAs(released)
 	p.requireCalm()
 
-	spaces.Sh(t, "ip link set to1-0 down")
+	netns.Sh(t, "ip link set to1-0 down")
 	p.a.await("a lost carrier to be bypassed", func(*v1.StatusResponse) bool { return p.a.eventKinds()["redirected"] })
 }
 

@@ -11,7 +11,7 @@ import (
 	"holdfast/xen/base/atomicfile"
 	"holdfast/xen/daemon"
 	"holdfast/xen/testbed/bridged"
-	"holdfast/xen/testbed/spaces"
+	"holdfast/xen/testbed/netns"
 )
 
 // tunnelFile, in the state folder of a host with real bridges, says what kind of tunnel redirects db0.
@@ -56,7 +56,7 @@ func TestRedirectionThroughAReleasedPartner(t *testing.T) {
 			return string(kind) == want
 		}, timeout, 50*time.Millisecond, "the tunnel is not %s", want)
 	}
-	spaces.Sh(t, "ip link set to1-0 down")
+	netns.Sh(t, "ip link set to1-0 down")
 	awaitTunnel("plain")
 	p.b.restartAs(today)
 	awaitTunnel("encrypted")

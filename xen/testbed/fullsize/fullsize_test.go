@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/testbed/spaces"
+	"holdfast/xen/testbed/netns"
 )
 
 // network joins a client and a guest through a bridge, and a router behind that.
@@ -32,7 +32,7 @@ configure guest 10.0.2
 `
 
 func TestCheck(t *testing.T) {
-	spaces.Need(t)
+	netns.Need(t)
 	const silentDrop = "ip -n ${id}lan link set to-router mtu 1450; "
 	for _, c := range []struct {
 		name, fault string
@@ -64,9 +64,9 @@ func connect(t *testing.T, fault string) *net.TCPConn {
 	id := "hf-" + rand.Text()
 	inside := map[string]func(func()){}
 	for _, name := range []string{"client", "lan", "router", "guest"} {
-		inside[name] = spaces.Host(t, id+name)
+		inside[name] = netns.Host(t, id+name)
 	}
-	spaces.Sh(t, "id="+id+network+fault)
+	netns.Sh(t, "id="+id+network+fault)
 
 	var listener net.Listener
 	var err error

@@ -30,7 +30,7 @@ import (
 	"holdfast/xen/member"
 	"holdfast/xen/testbed/freeport"
 	"holdfast/xen/testbed/memory"
-	"holdfast/xen/testbed/spaces"
+	"holdfast/xen/testbed/netns"
 )
 
 const limit, interval = time.Minute, 50 * time.Millisecond
@@ -91,16 +91,16 @@ func (s *Site) Install(name string, role member.Role) *Machine {
 
 // Cable connects two hosts by NICs of the same name, and boots them again.
 func (s *Site) Cable(a, b *Machine, nic string) {
-	spaces.Need(s.t)
+	netns.Need(s.t)
 	for _, m := range []*Machine{a, b} {
 		m.PowerOff()
 		if m.inside == nil {
 			m.namespace = "hf-" + rand.Text()
-			m.inside = spaces.Host(s.t, m.namespace)
+			m.inside = netns.Host(s.t, m.namespace)
 		}
 		m.PowerOn()
 	}
-	spaces.Sh(s.t, fmt.Sprintf("ip -n %s link add name %s type veth peer name %[2]s netns %s", a.namespace, nic, b.namespace))
+	netns.Sh(s.t, fmt.Sprintf("ip -n %s link add name %s type veth peer name %[2]s netns %s", a.namespace, nic, b.namespace))
 }
 
 // Path returns that of a file on its system disk. Configuration, state and sockets are all in one folder.
@@ -112,7 +112,7 @@ func (m *Machine) Reinstall() {
 	m.PowerOff()
 	require.NoError(t, os.RemoveAll(m.Path("")))
 	if m.inside != nil {
-		spaces.Sh(t, "ip -n "+m.namespace+" address flush to 127.0.0.0/8")
+		netns.Sh(t, "ip -n "+m.namespace+" address flush to 127.0.0.0/8")
 	}
 	config := member.Config{Network: member.Network{Port: m.site.memberPort}, API: member.API{Listen: m.Console}}
 	require.NoError(t, config.Write(m.Path("holdfast.toml")))

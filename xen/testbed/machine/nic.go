@@ -142,7 +142,7 @@ func (n *nic) overhear(p *guest.Packet) {
 	}
 }
 
-// nicHandle is a process's hypervisor.Card. Like package plug, it knows only what it has itself told the kernel.
+// nicHandle is a process's hypervisor.NIC. Like package plug, it knows only what it has itself told the kernel.
 type nicHandle struct {
 	domainHandle
 	passing bool

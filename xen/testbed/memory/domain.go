@@ -107,7 +107,7 @@ func (d *Domain) end() {
 
 // Serve counts one request, and says the count through the card. answer is called when that leaves the host, and must not block.
 func (d *Domain) Serve(answer func(uint64)) {
-	d.nic.overheard(answer)
+	d.nic.mirrored(answer)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.handle(answer)

@@ -345,8 +345,8 @@ func (c *NIC) Hear(t hypervisor.Tunnel) error {
 	return nil
 }
 
-// overheard notes a question, if another host is to hear it.
-func (c *NIC) overheard(question func(uint64)) {
+// mirrored notes a question, if another host is to hear it.
+func (c *NIC) mirrored(question func(uint64)) {
 	if !c.tells.Load() {
 		return
 	}
@@ -406,8 +406,8 @@ func (c *NIC) Repeat(_ context.Context, said [][]byte) (questions int, err error
 	return len(all), nil
 }
 
-// Overheard reports whether the host of a guest's twin has heard a question.
-func (n *Network) Overheard(guest string) bool {
+// Mirrored reports whether the host of a guest's twin has heard a question.
+func (n *Network) Mirrored(guest string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.asked[guest] != nil

@@ -12,7 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/testbed/spaces"
+	"holdfast/xen/testbed/netns"
 	"holdfast/xen/testbed/tools"
 )
 
@@ -27,11 +27,11 @@ type Host struct {
 // Start makes a host, which goes with the test. It skips the test if this machine lacks namespaces or Open vSwitch.
 func Start(t *testing.T, name string) *Host {
 	t.Helper()
-	spaces.Need(t)
+	netns.Need(t)
 	vsctl, err := filepath.EvalSymlinks(tools.Program(t, "ovs-vsctl"))
 	require.NoError(t, err)
 	t.Setenv("PATH", os.Getenv("PATH")+":"+filepath.Dir(tools.Program(t, "ovs-vswitchd")))
-	h := &Host{t: t, name: name, dir: t.TempDir(), enter: spaces.Host(t, name)}
+	h := &Host{t: t, name: name, dir: t.TempDir(), enter: netns.Host(t, name)}
 	database := filepath.Join(h.dir, "conf.db")
 	h.Sh("ovsdb-tool create " + database + " " + filepath.Join(filepath.Dir(vsctl), "../share/openvswitch/vswitch.ovsschema"))
 	h.start("ovsdb-server", database, "--remote=punix:"+filepath.Join(h.dir, "db.sock"))

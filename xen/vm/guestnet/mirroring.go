@@ -9,7 +9,7 @@ import (
 	"holdfast/xen/hypervisor"
 )
 
-// The twin's host gets a copy of what clients send to the guest, so that they need not retransmit after a failover (package overhear):
+// The twin's host gets a copy of what clients send to the guest, so that they need not retransmit after a failover (package mirroring):
 //
 //	guest: Tell ─► twin: Hear, and Forget with each checkpoint ─► the primary is overdue: Alert ─► failover: Repeat
 

@@ -28,7 +28,7 @@ type Network interface {
 	Drop(model.VMID) error
 }
 
-// NIC is a guest's network interface with its plug. hypervisor.Card describes the methods. Only Spoke must not block.
+// NIC is a guest's network interface with its plug. hypervisor.NIC describes the methods. Only Spoke must not block.
 type NIC interface {
 	Hold() error
 	Mark() error

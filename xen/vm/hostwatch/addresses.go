@@ -12,8 +12,8 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"holdfast/xen/member/cabling"
-	"holdfast/xen/network/detour"
 	"holdfast/xen/network/netconf"
+	"holdfast/xen/network/redirect"
 )
 
 // Addresses gives a member's addresses back to NICs that were missing at boot, or have vanished and returned.
@@ -30,7 +30,7 @@ const settleTime = 2 * time.Second
 
 // Run sleeps until a network device changes, and returns when ctx ends.
 func (a *Addresses) Run(ctx context.Context) {
-	links := detour.Watch()
+	links := redirect.Watch()
 	defer links.Close()
 	for {
 		changed := links.Next()

@@ -8,15 +8,15 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"holdfast/xen/network/netconf"
-	"holdfast/xen/testbed/spaces"
+	"holdfast/xen/testbed/netns"
 	"holdfast/xen/testbed/tools"
 )
 
 func TestNICGetsItsAddressWhenItAppears(t *testing.T) {
-	spaces.Need(t)
-	enter, root := spaces.Host(t, "hf-appear"), t.TempDir()
+	netns.Need(t)
+	enter, root := netns.Host(t, "hf-appear"), t.TempDir()
 	// The wrapper keeps ifup away from this machine's own state and hooks.
-	spaces.Sh(t, "cd "+root+`; mkdir -p etc/network
+	netns.Sh(t, "cd "+root+`; mkdir -p etc/network
 printf 'auto link1 other\niface link1 inet static\n address 10.9.1.1/24\n mtu 9000\niface other inet static\n address 10.9.2.1/24\n' >etc/network/interfaces
 printf 'auto tagged\niface tagged inet static\n address 10.9.3.1/24\n vlan-raw-device link1\n' >>etc/network/interfaces
 printf ' pre-up ip link add tagged link link1 type macvlan\n' >>etc/network/interfaces
@@ -24,9 +24,9 @@ printf '#!/bin/sh\nexec `+tools.Program(t, "ifup")+` --no-scripts --state-dir `+
 	t.Setenv("PATH", root+":"+os.Getenv("PATH"))
 	a := Addresses{Root: netconf.Root(root), Own: []string{"10.9.1.1:9470", "10.9.3.1:9470", ""}, Log: slog.Default()}
 	after := func(command string) string {
-		spaces.Sh(t, "ip netns exec hf-appear sh -ec '"+command+"'")
+		netns.Sh(t, "ip netns exec hf-appear sh -ec '"+command+"'")
 		enter(func() { a.restore(t.Context()) })
-		return spaces.Sh(t, "ip -n hf-appear -4 address show up")
+		return netns.Sh(t, "ip -n hf-appear -4 address show up")
 	}
 	require.Empty(t, after("true"))
 	const add = "ip link add link1 type veth peer name other"

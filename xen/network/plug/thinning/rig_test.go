@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
-	"holdfast/xen/testbed/spaces"
+	"holdfast/xen/testbed/netns"
 )
 
 // rig has a guest, its host and a client in three network namespaces. The test itself carries the frames between host and client, so it
@@ -32,12 +32,12 @@ type rig struct {
 
 // onRig runs a test in the host's namespace, with a Thinner.
 func onRig(t *testing.T, test func(*rig)) {
-	spaces.Need(t)
-	inHost := spaces.Host(t, "hf-thin-host")
-	r := &rig{T: t, inGuest: spaces.Host(t, "hf-thin-guest"), inClient: spaces.Host(t, "hf-thin-client")}
+	netns.Need(t)
+	inHost := netns.Host(t, "hf-thin-host")
+	r := &rig{T: t, inGuest: netns.Host(t, "hf-thin-guest"), inClient: netns.Host(t, "hf-thin-client")}
 	inHost(func() { r.queueTAP = r.openTAP("queue") })
 	r.inClient(func() { r.clientTAP = r.openTAP("eth0") })
-	spaces.Sh(t, `
+	netns.Sh(t, `
 ip -n hf-thin-host link add vif type veth peer name eth0 netns hf-thin-guest
 ip -n hf-thin-host link set queue addrgenmode none txqueuelen 20000
 ip -n hf-thin-host link set vif addrgenmode none
@@ -60,7 +60,7 @@ tc -n hf-thin-host filter add dev queue ingress u32 match u32 0 0 action mirred 
 		}
 	})
 	if errors.Is(err, os.ErrPermission) && !errors.As(err, new(*ebpf.VerifierError)) || errors.Is(err, ebpf.ErrNotSupported) || errors.Is(err, unix.ENOENT) {
-		spaces.Unsupported(t, "the kernel cannot thin ACKs:", err)
+		netns.Unsupported(t, "the kernel cannot thin ACKs:", err)
 	}
 	require.NoError(t, err, fmt.Sprintf("%+v", errors.Unwrap(err)))
 }

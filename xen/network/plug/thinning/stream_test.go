@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
-	"holdfast/xen/testbed/spaces"
+	"holdfast/xen/testbed/netns"
 )
 
 // transfer is one stream between the kernel's TCP at both ends, through checkpoints.
@@ -43,7 +43,7 @@ func (x transfer) run(t *testing.T, thinned bool) (o outcome) {
 	require.NoError(t, err)
 	defer unix.Close(probe)
 	if err := unix.SetsockoptString(probe, unix.IPPROTO_TCP, unix.TCP_CONGESTION, x.congestion); err != nil {
-		spaces.Unsupported(t, "the kernel has no", x.congestion+":", err)
+		netns.Unsupported(t, "the kernel has no", x.congestion+":", err)
 	}
 	t.Run(fmt.Sprint("thinned=", thinned), func(t *testing.T) {
 		onRig(t, func(r *rig) {
@@ -144,8 +144,8 @@ func (x transfer) connect(r *rig) (listener, client int) {
 	// The buffers are those of Linux 6.1. A stalled test must not look like a timeout.
 	const setup = `ip netns exec hf-thin-%s sh -ec 'ip address add %s dev eth0%s; ip route add %s dev eth0 rto_min 2s congctl %s; cd /proc/sys/net/ipv4
 echo 4096 131072 6291456 >tcp_rmem; echo 4096 16384 4194304 >tcp_wmem; echo reno >tcp_congestion_control; echo %d >tcp_timestamps'`
-	spaces.Sh(r.T, fmt.Sprintf(setup, "guest", guestIP, flags, clientIP, x.congestion, 1))
-	spaces.Sh(r.T, fmt.Sprintf(setup, "client", clientIP, flags, guestIP, x.congestion, timestamps))
+	netns.Sh(r.T, fmt.Sprintf(setup, "guest", guestIP, flags, clientIP, x.congestion, 1))
+	netns.Sh(r.T, fmt.Sprintf(setup, "client", clientIP, flags, guestIP, x.congestion, timestamps))
 	const kind = unix.SOCK_STREAM | unix.SOCK_NONBLOCK | unix.SOCK_CLOEXEC
 	r.inGuest(func() {
 		listener = r.own(unix.Socket(family, kind, 0))
@@ -164,7 +164,7 @@ func (x transfer) counter(r *rig, name string) int {
 	if x.upload {
 		sender = "client"
 	}
-	lines := strings.Split(spaces.Sh(r.T, "ip netns exec hf-thin-"+sender+" cat /proc/net/netstat"), "\n")
+	lines := strings.Split(netns.Sh(r.T, "ip netns exec hf-thin-"+sender+" cat /proc/net/netstat"), "\n")
 	value, err := strconv.Atoi(strings.Fields(lines[1])[slices.Index(strings.Fields(lines[0]), name)])
 	require.NoError(r, err)
 	return value

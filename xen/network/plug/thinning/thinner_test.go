@@ -12,9 +12,9 @@ import (
 	"github.com/gopacket/gopacket/layers"
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/network/overhear"
+	"holdfast/xen/network/mirroring"
 	"holdfast/xen/network/tunnel"
-	"holdfast/xen/testbed/spaces"
+	"holdfast/xen/testbed/netns"
 )
 
 var bothWays = []path{{}, {upload: true}}
@@ -319,7 +319,7 @@ func FuzzParseSYN(f *testing.F) {
 // Packet mirroring has filters for SYNs on the same card, which come first.
 func TestUploadsAreThinnedBesidePacketMirroring(t *testing.T) {
 	onRig(t, func(r *rig) {
-		require.NoError(t, overhear.Tell("vif", tunnel.Tunnel{Number: 1, Here: net.IPv4(192, 0, 2, 10), There: net.IPv4(192, 0, 2, 11)}))
+		require.NoError(t, mirroring.Tell("vif", tunnel.Tunnel{Number: 1, Here: net.IPv4(192, 0, 2, 10), There: net.IPv4(192, 0, 2, 11)}))
 		require.Len(t, r.open(path{upload: true}, linuxSYN).round(20), 2)
 	})
 }
@@ -328,13 +328,13 @@ func TestUploadsAreThinnedBesidePacketMirroring(t *testing.T) {
 func TestUploadsAreThinnedAfterAnUpgradeOfTheDaemon(t *testing.T) {
 	onRig(t, func(r *rig) {
 		way := tunnel.Tunnel{Number: 1, Here: net.IPv4(192, 0, 2, 10), There: net.IPv4(192, 0, 2, 11)}
-		require.NoError(t, overhear.Tell("vif", way))
-		spaces.Sh(t, `
+		require.NoError(t, mirroring.Tell("vif", way))
+		netns.Sh(t, `
 tc -n hf-thin-host filter del dev vif egress prio 3
 tc -n hf-thin-host filter add dev vif egress prio 3 protocol ip u32 match u8 0x02 0x12 at 33 action mirred egress mirror dev hfo pipe`)
 		require.Len(t, r.open(path{upload: true}, linuxSYN).round(20), 20)
 
-		require.NoError(t, overhear.Tell("vif", way))
+		require.NoError(t, mirroring.Tell("vif", way))
 		require.Len(t, r.open(path{upload: true}, linuxSYN).round(20), 2)
 	})
 }

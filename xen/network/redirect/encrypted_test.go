@@ -1,4 +1,4 @@
-package detour
+package redirect
 
 import (
 	"bytes"
@@ -18,7 +18,7 @@ import (
 
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/network/tunnel"
-	"holdfast/xen/testbed/spaces"
+	"holdfast/xen/testbed/netns"
 )
 
 const (
@@ -43,14 +43,14 @@ type redirection struct {
 }
 
 func newRedirection(t *testing.T, guestMTU int) *redirection {
-	spaces.Need(t)
-	r := &redirection{T: t, guest: spaces.Host(t, "hf-guest"), client: spaces.Host(t, "hf-client"), stranger: spaces.Host(t, "hf-stranger")}
+	netns.Need(t)
+	r := &redirection{T: t, guest: netns.Host(t, "hf-guest"), client: netns.Host(t, "hf-client"), stranger: netns.Host(t, "hf-stranger")}
 	host := func(name string, n int) tunnelHost {
 		address, endpoint := netip.MustParseAddr(fmt.Sprint("fe80::", n)), netip.AddrFrom4([4]byte{10, 9, 1, byte(n)})
-		return tunnelHost{in: spaces.Host(t, name), device: new(tunnel.Host), peer: hypervisor.TunnelPeer{Address: address, Endpoint: endpoint}}
+		return tunnelHost{in: netns.Host(t, name), device: new(tunnel.Host), peer: hypervisor.TunnelPeer{Address: address, Endpoint: endpoint}}
 	}
 	r.a, r.b = host("hf-a", 1), host("hf-b", 2)
-	spaces.Sh(t, fmt.Sprintf(`
+	netns.Sh(t, fmt.Sprintf(`
 ip -n hf-stranger link add switch up type bridge
 ip -n hf-stranger address add 10.9.1.3/24 dev switch
 for host in "a 1" "b 2"; do set -- $host
@@ -173,7 +173,7 @@ func (r *redirection) capture(name string) func() []byte {
 func (r *redirection) forge() []string { return r.arrivals(r.sendForgeries) }
 
 func (r *redirection) sendForgeries() {
-	spaces.Sh(r.T, `
+	netns.Sh(r.T, `
 ip -n hf-a address replace fe80::aa/64 dev alink nodad
 ip -n hf-stranger address replace fe80::2/64 dev switch nodad  # that of b inside WireGuard
 ip -n hf-stranger neighbour replace fe80::1 lladdr 02:00:00:00:00:01 dev switch`)
@@ -181,12 +181,12 @@ ip -n hf-stranger neighbour replace fe80::1 lladdr 02:00:00:00:00:01 dev switch`
 		"remote 10.9.1.1 dstport 4789", "remote 10.9.1.1 dstport 9475", "remote 10.9.1.1 dstport 9474",
 		"local fe80::2 remote fe80::1 dev switch dstport 9475", "local fe80::2 remote fe80::aa dev switch dstport 9475",
 	} {
-		spaces.Sh(r.T, fmt.Sprintf(`
+		netns.Sh(r.T, fmt.Sprintf(`
 ip -n hf-stranger link add forged up type vxlan id %d %s
 ip -n hf-stranger address add 10.9.8.3/24 dev forged
 ip -n hf-stranger neighbour add %s lladdr 02:00:00:00:08:01 dev forged`, redirectedNumber, way, guestAddress))
 		r.send(r.stranger, way)
-		spaces.Sh(r.T, "ip -n hf-stranger link del forged")
+		netns.Sh(r.T, "ip -n hf-stranger link del forged")
 	}
 	r.send(r.client, "end")
 }
@@ -224,9 +224,9 @@ func (r *redirection) send(from func(func()), text string) {
 }
 
 func needWireGuard(t *testing.T) {
-	spaces.Need(t)
+	netns.Need(t)
 	if exec.Command("unshare", "--net", "ip", "link", "add", "type", "wireguard").Run() != nil {
-		spaces.Unsupported(t, "this kernel has no WireGuard")
+		netns.Unsupported(t, "this kernel has no WireGuard")
 	}
 }
 
@@ -280,7 +280,7 @@ func TestTunnelAcceptsOnlyThePartner(t *testing.T) {
 		_, _, err := tunnel.Tunnel{Number: redirectedNumber, Self: third.Address, Peer: r.a.peer.Address}.Open("third", nil)
 		return err
 	})
-	spaces.Sh(t, `ip -n hf-stranger address add 10.9.8.3/24 dev third
+	netns.Sh(t, `ip -n hf-stranger address add 10.9.8.3/24 dev third
 ip -n hf-stranger neighbour add `+guestAddress+` lladdr 02:00:00:00:08:01 dev third
 ip -n hf-client neighbour replace `+guestAddress+` lladdr 02:00:00:00:08:01 dev eth0`)
 
@@ -317,7 +317,7 @@ func TestPlainTunnelDoesNotStayOnAHostWithoutWireGuard(t *testing.T) {
 		err = Carry("xenbr0", tunnel.Tunnel{Number: redirectedNumber, Self: r.b.peer.Address, Peer: r.a.peer.Address})
 	})
 	require.ErrorContains(t, err, tunnel.Device)
-	assert.Empty(t, spaces.Sh(t, "ip -n hf-b link show type vxlan"))
+	assert.Empty(t, netns.Sh(t, "ip -n hf-b link show type vxlan"))
 }
 
 func TestTunnelOutlivesTheDaemon(t *testing.T) {
@@ -325,7 +325,7 @@ func TestTunnelOutlivesTheDaemon(t *testing.T) {
 	r := newRedirection(t, 1500)
 	r.encrypt()
 	r.open()
-	devices := func() string { return spaces.Sh(t, "ip -n hf-a -oneline link | cut -d: -f1,2") }
+	devices := func() string { return netns.Sh(t, "ip -n hf-a -oneline link | cut -d: -f1,2") }
 	before, key := devices(), r.a.peer.Key
 	require.NoError(t, r.a.device.Close())
 	r.transfer(10_000)
@@ -346,7 +346,7 @@ func TestTunnelFollowsANewKey(t *testing.T) {
 	r.encrypt()
 	r.open()
 	key := r.b.peer.Key
-	spaces.Sh(t, "ip -n hf-b link del "+tunnel.Device)
+	netns.Sh(t, "ip -n hf-b link del "+tunnel.Device)
 	require.Error(t, r.probe(time.Second))
 	r.encrypt()
 	r.open()
@@ -361,9 +361,9 @@ func TestProbeFindsALinkThatDropsFragments(t *testing.T) {
 	needWireGuard(t)
 	r := newRedirection(t, 1500)
 	r.encrypt()
-	spaces.Sh(t, `tc -n hf-b qdisc add dev alink ingress
+	netns.Sh(t, `tc -n hf-b qdisc add dev alink ingress
 tc -n hf-b filter add dev alink ingress protocol ip u32 match u16 0x2000 0x2000 at 6 action drop  # "more fragments"`)
 	require.Error(t, r.probe(time.Second))
-	spaces.Sh(t, "ip -n hf-a link set alink mtu 1644; ip -n hf-b link set alink mtu 1644; for p in toa tob; do ip -n hf-stranger link set $p mtu 1644; done")
+	netns.Sh(t, "ip -n hf-a link set alink mtu 1644; ip -n hf-b link set alink mtu 1644; for p in toa tob; do ip -n hf-stranger link set $p mtu 1644; done")
 	assert.NoError(t, r.probe(time.Minute), "it needs no fragments there")
 }

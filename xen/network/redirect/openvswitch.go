@@ -1,4 +1,4 @@
-package detour
+package redirect
 
 import (
 	"errors"
@@ -26,8 +26,8 @@ func switchOf(nic netlink.Link) (netlink.Link, error) {
 }
 
 // resume gives a card back to Open vSwitch. It also completes an earlier attempt.
-func resume(nic, detour netlink.Link) error {
-	if nic.Attrs().MasterIndex == detour.Attrs().Index {
+func resume(nic, ownBridge netlink.Link) error {
+	if nic.Attrs().MasterIndex == ownBridge.Attrs().Index {
 		if err := netlink.LinkSetNoMaster(nic); err != nil {
 			return err
 		}

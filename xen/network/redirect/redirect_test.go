@@ -1,4 +1,4 @@
-package detour
+package redirect
 
 import (
 	"fmt"
@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"holdfast/xen/network/tunnel"
-	"holdfast/xen/testbed/spaces"
+	"holdfast/xen/testbed/netns"
 )
 
 // echo says everything again that comes to an address, until the test ends.
@@ -49,15 +49,15 @@ func answers(address string, frame int) bool {
 
 // A guest on a is reached from the network of b while a's own network is broken, large packets too, and directly again afterwards.
 func TestDetour(t *testing.T) {
-	spaces.Need(t)
-	t.Run("ordinary packets", func(t *testing.T) { detourFor(t, 1500) })
-	t.Run("jumbo packets", func(t *testing.T) { detourFor(t, 9000) })
+	netns.Need(t)
+	t.Run("ordinary packets", func(t *testing.T) { ownBridgeFor(t, 1500) })
+	t.Run("jumbo packets", func(t *testing.T) { ownBridgeFor(t, 9000) })
 }
 
-func detourFor(t *testing.T, frame int) {
-	a, b := spaces.Host(t, "hf-a"), spaces.Host(t, "hf-b")
-	guest, client := spaces.Host(t, "hf-guest"), spaces.Host(t, "hf-client")
-	spaces.Sh(t, `
+func ownBridgeFor(t *testing.T, frame int) {
+	a, b := netns.Host(t, "hf-a"), netns.Host(t, "hf-b")
+	guest, client := netns.Host(t, "hf-guest"), netns.Host(t, "hf-client")
+	netns.Sh(t, `
 for h in a b; do ip -n hf-$h link set lo up; ip -n hf-$h link add xenbr0 type bridge; ip -n hf-$h link set xenbr0 up; done
 ip -n hf-a link add alink type veth peer name alink netns hf-b
 ip -n hf-a link add lan type veth peer name lan netns hf-b       # the cable of a's guest network leads to b's bridge
@@ -68,7 +68,7 @@ ip -n hf-a address add 10.9.1.1/24 dev alink; ip -n hf-b address add 10.9.1.2/24
 ip -n hf-a link set alink up; ip -n hf-b link set alink up
 ip -n hf-guest address add 10.9.8.1/24 dev eth0; ip -n hf-guest link set eth0 up
 ip -n hf-client address add 10.9.8.2/24 dev eth0; ip -n hf-client link set eth0 up`)
-	spaces.Sh(t, fmt.Sprintf(`for l in "a lan" "a vif7.0" "b lan" "b port" "guest eth0" "client eth0"; do set -- $l; ip -n hf-$1 link set $2 mtu %d; done`, frame))
+	netns.Sh(t, fmt.Sprintf(`for l in "a lan" "a vif7.0" "b lan" "b port" "guest eth0" "client eth0"; do set -- $l; ip -n hf-$1 link set $2 mtu %d; done`, frame))
 	guest(func() { echo(t, "10.9.8.1:7") })
 	reached := func() (is bool) {
 		client(func() { is = answers("10.9.8.1:7", frame) })
@@ -92,7 +92,7 @@ ip -n hf-client address add 10.9.8.2/24 dev eth0; ip -n hf-client link set eth0 
 	require.Eventually(t, reached, 20*time.Second, 10*time.Millisecond)
 	require.True(t, works())
 
-	spaces.Sh(t, "ip -n hf-b link set lan down") // the other end of the cable: a loses its carrier
+	netns.Sh(t, "ip -n hf-b link set lan down") // the other end of the cable: a loses its carrier
 	require.Eventually(t, func() bool { return !works() }, 20*time.Second, 10*time.Millisecond)
 	require.False(t, reached())
 
@@ -111,7 +111,7 @@ ip -n hf-client address add 10.9.8.2/24 dev eth0; ip -n hf-client link set eth0 
 	require.Eventually(t, reached, 20*time.Second, 10*time.Millisecond, "by way of b, in packets as large as ever")
 	require.False(t, works(), "its own network is still broken")
 
-	spaces.Sh(t, "ip -n hf-b link set lan up")
+	netns.Sh(t, "ip -n hf-b link set lan up")
 	require.Eventually(t, works, 20*time.Second, 10*time.Millisecond)
 	do(a, func() error { return Back("vif7.0") })
 	do(b, func() error {
@@ -122,7 +122,7 @@ ip -n hf-client address add 10.9.8.2/24 dev eth0; ip -n hf-client link set eth0 
 	do(b, func() error { return Drop(there.Number) })
 	require.Eventually(t, reached, 20*time.Second, 10*time.Millisecond)
 	for _, name := range []string{"hf-a", "hf-b"} {
-		require.NotRegexp(t, `hf7\.|hfx`, spaces.Sh(t, "ip -n "+name+" -o link"), "nothing is left")
+		require.NotRegexp(t, `hf7\.|hfx`, netns.Sh(t, "ip -n "+name+" -o link"), "nothing is left")
 	}
 	do(a, func() error { return Back("vif7.0") })
 }

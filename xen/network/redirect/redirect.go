@@ -1,4 +1,4 @@
-// Package detour leads a guest's traffic by way of the other host while this host's own way to the guest's network is broken.
+// Package redirect leads a guest's traffic by way of the other host while this host's own way to the guest's network is broken.
 //
 //	             this host                            the other one
 //	guest ─ card ─ bridge "hfN.Mb" ─ tunnel ═ A-link ═ tunnel ─ the guests' bridge ─ network
@@ -12,7 +12,7 @@
 // On Open vSwitch the card's port is suspended meanwhile, and the far end is a port with the same tag or trunks.
 //
 // Links tells when a network is broken, and puts back the ports that a bridge has lost.
-package detour
+package redirect
 
 import (
 	"errors"
@@ -37,10 +37,10 @@ func own(nic string) (bridge, tunnel string) {
 	return name + "b", name + "t"
 }
 
-var detourName = regexp.MustCompile(`^hf\d+\.\d+b$`)
+var ownBridgeName = regexp.MustCompile(`^hf\d+\.\d+b$`)
 
-// isDetour reports whether a device is a card's own bridge.
-func isDetour(device netlink.Link) bool { return detourName.MatchString(device.Attrs().Name) }
+// isOwnBridge reports whether a device is a card's own bridge.
+func isOwnBridge(device netlink.Link) bool { return ownBridgeName.MatchString(device.Attrs().Name) }
 
 // Home returns the device of which a card is a port, and the card's VLANs if that filters them. For a card that is led elsewhere it returns those to which
 // it will come back. The device is nil if there is none. For Open vSwitch it is the bridge's own device, without VLANs.
@@ -69,21 +69,21 @@ func Home(nic string) (bridge netlink.Link, vlans vlan.Set, err error) {
 
 // remember notes on a card's own bridge all that the way back needs, so that the kernel keeps it: the name of the bridge that the card leaves as an alias,
 // and the card's VLANs as those of the bridge device, where they have no effect.
-func remember(detour, home netlink.Link, vlans vlan.Set) error {
+func remember(ownBridge, home netlink.Link, vlans vlan.Set) error {
 	if netdev.FiltersVLANs(home) {
-		if err := netdev.SetVLANs(detour, vlans); err != nil {
+		if err := netdev.SetVLANs(ownBridge, vlans); err != nil {
 			return err
 		}
 	}
-	return netlink.LinkSetAlias(detour, home.Attrs().Name)
+	return netlink.LinkSetAlias(ownBridge, home.Attrs().Name)
 }
 
 // remembered returns what remember noted.
-func remembered(detour netlink.Link) (home netlink.Link, vlans vlan.Set, err error) {
-	if home, err = netlink.LinkByName(detour.Attrs().Alias); err != nil {
+func remembered(ownBridge netlink.Link) (home netlink.Link, vlans vlan.Set, err error) {
+	if home, err = netlink.LinkByName(ownBridge.Attrs().Alias); err != nil {
 		return nil, nil, err
 	}
-	vlans, err = vlansOn(home, detour)
+	vlans, err = vlansOn(home, ownBridge)
 	return home, vlans, err
 }
 
@@ -142,43 +142,43 @@ func (l *Links) lead(nic string, t tunnel.Tunnel) error {
 		return nil // a bridge of its own would be up, and connect the guest to dom0
 	}
 	name, end := own(nic)
-	detour, err := netlink.LinkByName(name)
+	ownBridge, err := netlink.LinkByName(name)
 	if err != nil {
 		attributes := netlink.NewLinkAttrs()
 		attributes.Name, attributes.MTU = name, home.Attrs().MTU
 		if err := netlink.LinkAdd(&netlink.Bridge{LinkAttrs: attributes}); err != nil {
 			return err
 		}
-		if detour, err = netlink.LinkByName(name); err != nil {
+		if ownBridge, err = netlink.LinkByName(name); err != nil {
 			return err
 		}
 	}
-	if err := errors.Join(remember(detour, home, vlans), netlink.LinkSetUp(detour)); err != nil {
+	if err := errors.Join(remember(ownBridge, home, vlans), netlink.LinkSetUp(ownBridge)); err != nil {
 		return err
 	}
-	if _, _, err := t.Open(end, detour); err != nil {
+	if _, _, err := t.Open(end, ownBridge); err != nil {
 		return err
 	}
 	link, err := netlink.LinkByName(nic)
-	if err == nil && !netdev.IsLinuxBridge(home) && link.Attrs().MasterIndex != detour.Attrs().Index {
+	if err == nil && !netdev.IsLinuxBridge(home) && link.Attrs().MasterIndex != ownBridge.Attrs().Index {
 		err = openvswitch.Suspend(link.Attrs().Name)
 	}
 	if err != nil {
 		return err
 	}
-	return netlink.LinkSetMaster(link, detour)
+	return netlink.LinkSetMaster(link, ownBridge)
 }
 
 // Back leads a card's traffic to this host's own network again. It does nothing if it goes there.
 func Back(nic string) error {
 	name, end := own(nic)
-	detour, err := netlink.LinkByName(name)
+	ownBridge, err := netlink.LinkByName(name)
 	if err != nil {
 		return nil // there is no detour
 	}
 	moving.RLock()
 	defer moving.RUnlock()
-	err = back(nic, detour)
+	err = back(nic, ownBridge)
 	if err == nil {
 		err = remove(end, name)
 	}
@@ -189,15 +189,15 @@ func Back(nic string) error {
 }
 
 // back makes the card, and the emulated one that belongs to it, a port of its old bridge.
-func back(nic string, detour netlink.Link) error {
-	bridge, vlans, err := remembered(detour)
+func back(nic string, ownBridge netlink.Link) error {
+	bridge, vlans, err := remembered(ownBridge)
 	if err != nil {
 		return err
 	}
 	if netdev.IsLinuxBridge(bridge) && !isUp(bridge) { // it may be new, and not filter VLANs yet
 		return fmt.Errorf("the bridge %s is down", bridge.Attrs().Name)
 	}
-	if loses, err := losesVLANs(detour, bridge); loses || err != nil {
+	if loses, err := losesVLANs(ownBridge, bridge); loses || err != nil {
 		return err // the card is left without a bridge, which Repair reports and ends when it can
 	}
 	nic = strings.TrimSuffix(nic, "-emu")
@@ -207,12 +207,12 @@ func back(nic string, detour netlink.Link) error {
 			continue // the guest has no such card
 		}
 		if !netdev.IsLinuxBridge(bridge) {
-			if err := resume(link, detour); err != nil {
+			if err := resume(link, ownBridge); err != nil {
 				return err
 			}
 			continue
 		}
-		if link.Attrs().MasterIndex == detour.Attrs().Index {
+		if link.Attrs().MasterIndex == ownBridge.Attrs().Index {
 			if err := netlink.LinkSetMaster(link, bridge); err != nil {
 				return err
 			}
@@ -227,13 +227,13 @@ func back(nic string, detour netlink.Link) error {
 }
 
 // losesVLANs reports whether a redirected card has VLANs that its Linux bridge no longer keeps apart.
-func losesVLANs(detour, home netlink.Link) (bool, error) {
+func losesVLANs(ownBridge, home netlink.Link) (bool, error) {
 	if !netdev.IsLinuxBridge(home) || netdev.FiltersVLANs(home) {
 		return false, nil
 	}
 	const kernelDefault = 1 // the card's own bridge has this VLAN if remember has noted none
 	ports, err := netdev.Ports()
-	return slices.ContainsFunc(ports[detour.Attrs().Index].VLANs, func(m vlan.Member) bool { return m.ID != kernelDefault }), err
+	return slices.ContainsFunc(ports[ownBridge.Attrs().Index].VLANs, func(m vlan.Member) bool { return m.ID != kernelDefault }), err
 }
 
 // remove takes devices away, if they are there.

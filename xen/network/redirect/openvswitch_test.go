@@ -1,4 +1,4 @@
-package detour
+package redirect
 
 import (
 	"net"
@@ -10,8 +10,8 @@ import (
 	"golang.org/x/net/ipv4"
 
 	"holdfast/xen/network/tunnel"
+	"holdfast/xen/testbed/netns"
 	"holdfast/xen/testbed/ovstest"
-	"holdfast/xen/testbed/spaces"
 )
 
 // pings is like answers. The userspace datapath would not complete the checksums of UDP.
@@ -33,9 +33,9 @@ func pings(address string) bool {
 // Its port comes back as it was.
 func TestDetourOnOpenVSwitch(t *testing.T) {
 	a, b := ovstest.Start(t, "hf-oa"), ovstest.Start(t, "hf-ob")
-	spaces.Host(t, "hf-oguest")
-	client := spaces.Host(t, "hf-oclient")
-	spaces.Sh(t, `
+	netns.Host(t, "hf-oguest")
+	client := netns.Host(t, "hf-oclient")
+	netns.Sh(t, `
 for l in alink lan spare; do ip -n hf-oa link add $l type veth peer name $l netns hf-ob; ip -n hf-oa link set $l up; ip -n hf-ob link set $l up; done
 ip -n hf-oa link add web0 address fe:ff:ff:ff:ff:ff type veth peer name eth0 netns hf-oguest
 ip -n hf-oa link property add dev web0 altname vif7.0

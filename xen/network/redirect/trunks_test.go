@@ -1,4 +1,4 @@
-package detour
+package redirect
 
 import (
 	"net"
@@ -15,7 +15,7 @@ import (
 	"holdfast/xen/network/probewire"
 	"holdfast/xen/network/tunnel"
 	"holdfast/xen/network/vlan"
-	"holdfast/xen/testbed/spaces"
+	"holdfast/xen/testbed/netns"
 )
 
 func vlansOf(t *testing.T, text string) vlan.Set {
@@ -40,17 +40,17 @@ func TestOnlyATrunkThatIsPresentLacksVLANs(t *testing.T) {
 }
 
 func TestTrunkGetsOnlyTheVLANsThatAreNeeded(t *testing.T) {
-	spaces.Need(t)
-	host := spaces.Host(t, "hf-trunk")
+	netns.Need(t)
+	host := netns.Host(t, "hf-trunk")
 	if exec.Command("ip", "-n", "hf-trunk", "link", "add", "name", "own", "up", "type", "bridge", "vlan_filtering", "1").Run() != nil {
-		spaces.Unsupported(t, "this kernel's bridges cannot filter VLANs")
+		netns.Unsupported(t, "this kernel's bridges cannot filter VLANs")
 	}
 	const ifup = `
 ip -n hf-trunk link add name xenbr0 up type bridge vlan_filtering 1
 ip -n hf-trunk link set lan master xenbr0
 bridge -n hf-trunk vlan add dev lan vid 7
 ip -n hf-trunk link set dev xenbr0 alias holdfast-trunk:lan`
-	spaces.Sh(t, `
+	netns.Sh(t, `
 ip="ip -n hf-trunk"
 $ip link add lan up type veth peer name cable
 $ip link add dmz up master own type veth peer name cable2
@@ -91,7 +91,7 @@ bridge -n hf-trunk vlan add dev vif9.0 vid 90`)
 		wire.Configure([]netprobe.Guest{{VM: 1}}, netip.Addr{})
 		require.True(t, wire.Networks()[0].Uplinked, "the first probes already have their VLAN")
 
-		spaces.Sh(t, "ip -n hf-trunk link del xenbr0"+ifup)
+		netns.Sh(t, "ip -n hf-trunk link del xenbr0"+ifup)
 		links.expire()
 		require.NoError(t, links.ExtendTrunks(networks))
 		require.Equal(t, "1p/7/30-32", carried("lan"), "after a restart of the network")

@@ -1,4 +1,4 @@
-package detour
+package redirect
 
 import (
 	"net"
@@ -13,8 +13,8 @@ import (
 
 	"holdfast/xen/hypervisor/xlcfg"
 	"holdfast/xen/network/tunnel"
+	"holdfast/xen/testbed/netns"
 	"holdfast/xen/testbed/ovstest"
-	"holdfast/xen/testbed/spaces"
 )
 
 // repairHost is a host with a guest behind vif7.0, and a client behind the NIC lan.
@@ -43,8 +43,8 @@ ip -n hf-rguest address add 10.9.8.1/24 dev eth0; ip -n hf-rguest link set eth0 
 var someTunnel = tunnel.Tunnel{Number: 7 << 4, Here: net.IPv4(10, 9, 1, 1), There: net.IPv4(10, 9, 1, 2)}
 
 func newRepairHost(t *testing.T, network string) *repairHost {
-	spaces.Need(t)
-	enter := spaces.Host(t, "hf-r")
+	netns.Need(t)
+	enter := netns.Host(t, "hf-r")
 	return repairHostOn(t, network, func(do func() error) {
 		t.Helper()
 		var err error
@@ -54,8 +54,8 @@ func newRepairHost(t *testing.T, network string) *repairHost {
 }
 
 func repairHostOn(t *testing.T, network string, do func(func() error)) *repairHost {
-	spaces.Host(t, "hf-rguest")
-	h := &repairHost{t: t, root: t.TempDir(), do: do, client: spaces.Host(t, "hf-rclient")}
+	netns.Host(t, "hf-rguest")
+	h := &repairHost{t: t, root: t.TempDir(), do: do, client: netns.Host(t, "hf-rclient")}
 	h.startDaemon()
 	h.sh(network)
 	return h
@@ -77,7 +77,7 @@ func (h *repairHost) configure(file, text string) {
 
 func (h *repairHost) sh(text string) string {
 	h.t.Helper()
-	return spaces.Sh(h.t, "ip netns exec hf-r sh -e <<'END'\n"+text+"\nEND")
+	return netns.Sh(h.t, "ip netns exec hf-r sh -e <<'END'\n"+text+"\nEND")
 }
 
 // look does not wait for the kernel's notification, so that a test can assert that nothing happens.
@@ -261,7 +261,7 @@ func TestRepairKeepsVLANs(t *testing.T) {
 	h := newRepairHost(t, usualNetwork)
 	const filter = "ip link set xenbr0 type bridge vlan_filtering 1\n"
 	if exec.Command("ip", "netns", "exec", "hf-r", "sh", "-c", filter).Run() != nil {
-		spaces.Unsupported(t, "this kernel's bridges cannot filter VLANs")
+		netns.Unsupported(t, "this kernel's bridges cannot filter VLANs")
 	}
 	const trunk = "bridge vlan add dev lan vid 2-4094; bridge vlan add dev lan vid 30 pvid untagged\n"
 	const show = "bridge -compressvlans vlan show dev lan; bridge vlan show dev vif7.0"

@@ -1,4 +1,4 @@
-package overhear
+package mirroring
 
 import (
 	"bytes"
@@ -97,7 +97,7 @@ func turn(end, nic netlink.Link) error {
 }
 
 // answer sends frames of a Record in the guest's name.
-func (e *Ear) answer(frames [][]byte) {
+func (e *Receiver) answer(frames [][]byte) {
 	for _, frame := range frames {
 		_, _ = unix.Write(e.tunnel, frame) // else the guest repeats it itself
 	}

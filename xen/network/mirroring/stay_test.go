@@ -1,4 +1,4 @@
-package overhear
+package mirroring
 
 import (
 	"net"
@@ -8,15 +8,15 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
-	"holdfast/xen/testbed/spaces"
+	"holdfast/xen/testbed/netns"
 )
 
 // TestGuestConnectsLate: what comes for a guest before it has connected its card reaches it afterwards, though nobody says it twice. What belongs to another
 // virtual LAN or another guest does not.
 func TestGuestConnectsLate(t *testing.T) {
-	spaces.Need(t)
-	host, guest, client := spaces.Host(t, "hf-late"), spaces.Host(t, "hf-lguest"), spaces.Host(t, "hf-lclient")
-	spaces.Sh(t, `
+	netns.Need(t)
+	host, guest, client := netns.Host(t, "hf-late"), netns.Host(t, "hf-lguest"), netns.Host(t, "hf-lclient")
+	netns.Sh(t, `
 ip -n hf-late link add xenbr0 type bridge; ip -n hf-late link set xenbr0 up
 ip -n hf-late link add vif9.0 type veth peer name eth0 netns hf-lguest
 ip -n hf-late link add port type veth peer name eth0 netns hf-lclient
@@ -26,8 +26,8 @@ ip -n hf-lclient link set eth0 up; ip -n hf-lclient address add 10.9.8.2/24 dev 
 ip -n hf-lclient neighbour add 10.9.8.1 lladdr 00:16:3e:00:00:07 dev eth0
 ip -n hf-lclient neighbour add 10.9.8.9 lladdr 00:16:3e:00:00:09 dev eth0`)
 	address := net.HardwareAddr{0, 0x16, 0x3e, 0, 0, 7}
-	ear := New(address)
-	host(func() { require.NoError(t, ear.Stay("vif9.0")) })
+	receiver := New(address)
+	host(func() { require.NoError(t, receiver.Stay("vif9.0")) })
 	client(func() {
 		conn, err := net.Dial("udp", "10.9.8.1:7")
 		require.NoError(t, err)
@@ -37,11 +37,11 @@ ip -n hf-lclient neighbour add 10.9.8.9 lladdr 00:16:3e:00:00:09 dev eth0`)
 	})
 	host(func() {
 		require.Eventually(t, func() bool {
-			n, _ := unix.IoctlGetInt(ear.bridge, unix.SIOCINQ)
+			n, _ := unix.IoctlGetInt(receiver.bridge, unix.SIOCINQ)
 			return n > 0
 		}, 20*time.Second, time.Millisecond)
-		require.NoError(t, ear.Leave())
-		_, done, err := ear.Repeat("vif9.0", nil)
+		require.NoError(t, receiver.Leave())
+		_, done, err := receiver.Repeat("vif9.0", nil)
 		require.False(t, done)
 		require.NoError(t, err)
 	})
@@ -59,19 +59,19 @@ ip -n hf-lclient neighbour add 10.9.8.9 lladdr 00:16:3e:00:00:09 dev eth0`)
 		raw := listen(t, "eth0")
 		require.NoError(t, unix.Sendto(raw, append(tagged, "for another LAN"...), 0, &unix.SockaddrLinklayer{Ifindex: link.Index}))
 	})
-	spaces.Sh(t, "ip -n hf-lguest link set eth0 up")
+	netns.Sh(t, "ip -n hf-lguest link set eth0 up")
 	var s int
 	guest(func() { s = listen(t, "eth0") })
 	host(func() {
 		for until, done := time.Now().Add(20*time.Second), false; !done; time.Sleep(time.Millisecond) {
 			var questions int
 			var err error
-			questions, done, err = ear.Repeat("vif9.0", nil)
+			questions, done, err = receiver.Repeat("vif9.0", nil)
 			require.NoError(t, err)
 			require.True(t, !done || questions > 0)
 			require.True(t, time.Now().Before(until))
 		}
-		require.NoError(t, ear.Close())
+		require.NoError(t, receiver.Close())
 	})
 	came := string(received(s))
 	require.Contains(t, came, "for 10.9.8.1:7")

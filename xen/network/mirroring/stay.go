@@ -1,4 +1,4 @@
-package overhear
+package mirroring
 
 import (
 	"encoding/binary"
@@ -15,7 +15,7 @@ import (
 
 // Stay listens at the door until a guest that goes on here has connected its card. Its bridge drops what comes for it then, and its clients would wait until their
 // network stacks repeat that: each time twice as long as before.
-func (e *Ear) Stay(nic string) error {
+func (e *Receiver) Stay(nic string) error {
 	link, err := netlink.LinkByName(nic)
 	if err != nil {
 		return fmt.Errorf("capture packets for %s: %w", nic, err)
@@ -24,7 +24,7 @@ func (e *Ear) Stay(nic string) error {
 }
 
 // Leave ends Stay, and forgets what came: the guest remains on its host.
-func (e *Ear) Leave() (err error) {
+func (e *Receiver) Leave() (err error) {
 	if e.bridge >= 0 {
 		err = unix.Close(e.bridge)
 	}
@@ -32,7 +32,7 @@ func (e *Ear) Leave() (err error) {
 	return err
 }
 
-func (e *Ear) stay(nic netlink.Link) error {
+func (e *Receiver) stay(nic netlink.Link) error {
 	bridge := nic.Attrs().MasterIndex
 	if e.bridge >= 0 || bridge == 0 {
 		return nil // it does already, or the card is routed
@@ -67,7 +67,7 @@ func (e *Ear) stay(nic netlink.Link) error {
 }
 
 // arrived takes what came to the ports of the guest's bridge.
-func (e *Ear) arrived() {
+func (e *Receiver) arrived() {
 	e.take(e.bridge, func(_ []byte, device int) bool { return slices.Contains(e.ports, device) })
 }
 

@@ -1,4 +1,4 @@
-package overhear
+package mirroring
 
 import (
 	"bytes"
@@ -22,8 +22,8 @@ const (
 	room = most << 10
 )
 
-// Ear is where the guest's twin is. It hears the other end of a tunnel, and the networks here while the guest connects its card. It is for one goroutine.
-type Ear struct {
+// Receiver is where the guest's twin is. It hears the other end of a tunnel, and the networks here while the guest connects its card. It is for one goroutine.
+type Receiver struct {
 	guest  net.HardwareAddr
 	end    string // of the tunnel; empty: none
 	tunnel int    // a socket; -1: none
@@ -44,10 +44,10 @@ func inlet(number uint32) string { return fmt.Sprintf("%s%d", inlets, number) }
 const inlets = "hfy"
 
 // New returns one without a tunnel. The guest has an address on its card.
-func New(guest net.HardwareAddr) *Ear { return &Ear{guest: guest, tunnel: -1, bridge: -1} }
+func New(guest net.HardwareAddr) *Receiver { return &Receiver{guest: guest, tunnel: -1, bridge: -1} }
 
 // Listen begins to listen to a tunnel for what clients ask a guest, whose twin has that card.
-func Listen(t tunnel.Tunnel, nic string, guest net.HardwareAddr) (*Ear, error) {
+func Listen(t tunnel.Tunnel, nic string, guest net.HardwareAddr) (*Receiver, error) {
 	twin, err := netlink.LinkByName(nic)
 	if err != nil {
 		return nil, fmt.Errorf("receive mirrored packets on %s: %w", nic, err)
@@ -106,19 +106,19 @@ func network(n uint16) uint16 { return n<<8 | n>>8 }
 
 // Forget is called with each checkpoint, and forgets what was asked before the last but one. The guest has seen that. What came later may
 // have waited for the guest when the checkpoint was taken.
-func (e *Ear) Forget() {
+func (e *Receiver) Forget() {
 	e.heard = append(e.heard[:0], e.heard[e.old:]...)
 	e.old = len(e.heard)
 	e.hear()
 }
 
 // hear takes what came through the tunnel since. The kernel has kept it, and nobody was woken for it.
-func (e *Ear) hear() {
+func (e *Receiver) hear() {
 	e.take(e.tunnel, func(frame []byte, _ int) bool { return bytes.HasPrefix(frame, e.guest) })
 }
 
 // take takes what a socket has of what is wanted.
-func (e *Ear) take(socket int, wanted func(frame []byte, device int) bool) {
+func (e *Receiver) take(socket int, wanted func(frame []byte, device int) bool) {
 	for socket >= 0 {
 		n, from, err := unix.Recvfrom(socket, e.buffer[:], unix.MSG_TRUNC)
 		if err != nil {
@@ -135,7 +135,7 @@ func (e *Ear) take(socket int, wanted func(frame []byte, device int) bool) {
 
 // Repeat asks the guest on a card again, and returns how much that was. Its clients get again what it said before its checkpoint. done is false as long as
 // nobody listens there.
-func (e *Ear) Repeat(nic string, said [][]byte) (questions int, done bool, err error) {
+func (e *Receiver) Repeat(nic string, said [][]byte) (questions int, done bool, err error) {
 	link, err := netlink.LinkByName(nic)
 	if err != nil {
 		return 0, false, err
@@ -162,7 +162,7 @@ func (e *Ear) Repeat(nic string, said [][]byte) (questions int, done bool, err e
 }
 
 // Close ends all listening.
-func (e *Ear) Close() error {
+func (e *Receiver) Close() error {
 	err := e.Leave()
 	if e.tunnel >= 0 {
 		err = errors.Join(err, unix.Close(e.tunnel))

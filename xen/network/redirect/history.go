@@ -1,4 +1,4 @@
-package detour
+package redirect
 
 import (
 	"bytes"
@@ -102,7 +102,7 @@ func hasPorts(device netlink.Link) bool {
 	if device == nil || device.Type() != "bridge" && device.Type() != "bond" {
 		return false
 	}
-	return device.Attrs().Name != xlcfg.Disconnected && !isDetour(device)
+	return device.Attrs().Name != xlcfg.Disconnected && !isOwnBridge(device)
 }
 
 // isKept reports whether a port is an uplink, belongs to a guest, or carries one's traffic. Those of containers come and go.

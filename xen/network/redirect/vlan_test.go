@@ -1,4 +1,4 @@
-package detour
+package redirect
 
 import (
 	"net"
@@ -10,18 +10,18 @@ import (
 
 	"holdfast/xen/network/tunnel"
 	"holdfast/xen/network/vlan"
-	"holdfast/xen/testbed/spaces"
+	"holdfast/xen/testbed/netns"
 )
 
 // A guest stays in its VLANs on the way over the other host and back. Its card has a vifname, and vif7.0 is its alternative name.
 func TestDetourKeepsVLANs(t *testing.T) {
-	spaces.Need(t)
-	a, b := spaces.Host(t, "hf-va"), spaces.Host(t, "hf-vb")
-	guest, client := spaces.Host(t, "hf-vguest"), spaces.Host(t, "hf-vclient")
+	netns.Need(t)
+	a, b := netns.Host(t, "hf-va"), netns.Host(t, "hf-vb")
+	guest, client := netns.Host(t, "hf-vguest"), netns.Host(t, "hf-vclient")
 	if exec.Command("ip", "-n", "hf-va", "link", "add", "name", "xenbr0", "type", "bridge", "vlan_filtering", "1").Run() != nil {
-		spaces.Unsupported(t, "this kernel's bridges cannot filter VLANs")
+		netns.Unsupported(t, "this kernel's bridges cannot filter VLANs")
 	}
-	spaces.Sh(t, `
+	netns.Sh(t, `
 ip -n hf-vb link add name xenbr0 type bridge vlan_filtering 1
 ip -n hf-va link add alink type veth peer name alink netns hf-vb
 ip -n hf-va link add lan type veth peer name lan netns hf-vb
@@ -78,7 +78,7 @@ done`)
 	require.Equal(t, network, home())
 	require.False(t, broken())
 
-	spaces.Sh(t, "ip -n hf-vb link set lan down")
+	netns.Sh(t, "ip -n hf-vb link set lan down")
 	require.Eventually(t, broken, time.Minute, 10*time.Millisecond)
 	there := tunnel.Tunnel{Number: 7 << 4, Here: net.IPv4(10, 9, 1, 2), There: net.IPv4(10, 9, 1, 1)}
 	for range 2 { // once more does no harm
@@ -90,7 +90,7 @@ done`)
 	require.Eventually(t, reached, time.Minute, 10*time.Millisecond, "by way of b")
 	require.Equal(t, network, home())
 
-	spaces.Sh(t, "ip -n hf-vb link set lan up")
+	netns.Sh(t, "ip -n hf-vb link set lan up")
 	do(a, func() error { return Back("vif7.0") })
 	do(b, func() error { return Drop(there.Number) })
 	require.Equal(t, network, home())

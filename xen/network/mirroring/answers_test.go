@@ -1,4 +1,4 @@
-package overhear
+package mirroring
 
 import (
 	"bytes"
@@ -11,16 +11,16 @@ import (
 
 	"holdfast/xen/base/nonblock"
 	"holdfast/xen/network/tunnel"
-	"holdfast/xen/testbed/spaces"
+	"holdfast/xen/testbed/netns"
 )
 
 // TestAnswersComeAgain: an answer that never left by the guest's card reaches its client by that of the twin. What would do harm twice does not.
 func TestAnswersComeAgain(t *testing.T) {
-	spaces.Need(t)
+	netns.Need(t)
 	for _, address := range []string{"10.9.8.2:7", "[fd00::2]:7"} {
 		t.Run(address, func(t *testing.T) {
-			host, guest, client := spaces.Host(t, "hf-ahost"), spaces.Host(t, "hf-aguest"), spaces.Host(t, "hf-aclient")
-			spaces.Sh(t, `
+			host, guest, client := netns.Host(t, "hf-ahost"), netns.Host(t, "hf-aguest"), netns.Host(t, "hf-aclient")
+			netns.Sh(t, `
 ip -n hf-ahost link add xenbr0 up type bridge; ip -n hf-ahost address add 10.9.1.2/24 dev xenbr0
 ip -n hf-ahost link add vif9.0 type veth peer name twin; ip -n hf-ahost link set twin up
 ip -n hf-ahost link add vif7.0 type veth peer name eth0 netns hf-aguest
@@ -33,7 +33,7 @@ done`)
 				door           net.Listener
 				stream, single net.Conn
 				record         *Record
-				ear            *Ear
+				receiver       *Receiver
 				err            error
 			)
 			client(func() { door, err = net.Listen("tcp", address) })
@@ -52,12 +52,12 @@ done`)
 			require.NoError(t, err)
 			defer record.Close()
 			host(func() {
-				ear, err = Listen(tunnel.Tunnel{Number: 7, Here: net.IPv4(10, 9, 1, 2), There: net.IPv4(10, 9, 1, 1)}, "vif9.0", make([]byte, 6))
+				receiver, err = Listen(tunnel.Tunnel{Number: 7, Here: net.IPv4(10, 9, 1, 2), There: net.IPv4(10, 9, 1, 1)}, "vif9.0", make([]byte, 6))
 			})
 			require.NoError(t, err)
-			defer host(func() { _ = ear.Close() })
+			defer host(func() { _ = receiver.Close() })
 
-			spaces.Sh(t, "ip -n hf-ahost link set vif7.0 nomaster") // nothing leaves by this card any more
+			netns.Sh(t, "ip -n hf-ahost link set vif7.0 nomaster") // nothing leaves by this card any more
 			_, err = single.Write(bytes.Repeat([]byte("once"), 20))
 			require.NoError(t, err)
 			_, err = stream.Write([]byte("done"))
@@ -66,7 +66,7 @@ done`)
 			require.Eventually(t, func() bool { said = record.Take(); return len(said) > 0 }, time.Minute, time.Millisecond)
 			require.NotContains(t, string(bytes.Join(said, nil)), "once")
 
-			host(func() { _, _, err = ear.Repeat("vif9.0", said) })
+			host(func() { _, _, err = receiver.Repeat("vif9.0", said) })
 			require.NoError(t, err)
 			require.NoError(t, conn.SetDeadline(time.Now().Add(20*time.Second)))
 			answer := make([]byte, 16)

@@ -1,4 +1,4 @@
-package overhear
+package mirroring
 
 import (
 	"bytes"
@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/xen/network/tunnel"
-	"holdfast/xen/testbed/spaces"
+	"holdfast/xen/testbed/netns"
 )
 
 // serve answers each question that comes to an address with as much again, until the test ends.
@@ -65,10 +65,10 @@ func received(socket int) (all []byte) {
 // TestOverhear: what a client asks the guest on host a is what its twin on host b is asked again, but for what the last checkpoint has. Bulk data do not go
 // that way.
 func TestOverhear(t *testing.T) {
-	spaces.Need(t)
-	a, b := spaces.Host(t, "hf-oa"), spaces.Host(t, "hf-ob")
-	guest, twin, client := spaces.Host(t, "hf-oguest"), spaces.Host(t, "hf-otwin"), spaces.Host(t, "hf-oclient")
-	spaces.Sh(t, `
+	netns.Need(t)
+	a, b := netns.Host(t, "hf-oa"), netns.Host(t, "hf-ob")
+	guest, twin, client := netns.Host(t, "hf-oguest"), netns.Host(t, "hf-otwin"), netns.Host(t, "hf-oclient")
+	netns.Sh(t, `
 ip -n hf-oa link add xenbr0 type bridge; ip -n hf-oa link set xenbr0 up
 ip -n hf-oa link add alink type veth peer name alink netns hf-ob
 ip -n hf-oa link add vif7.0 type veth peer name eth0 netns hf-oguest
@@ -86,10 +86,10 @@ ip -n hf-oclient address add 10.9.8.2/24 dev eth0; ip -n hf-oclient link set eth
 	twin(func() { s = listen(t, "eth0") })
 
 	way := tunnel.Tunnel{Number: 1<<23 | 7<<4, Here: net.IPv4(10, 9, 1, 1), There: net.IPv4(10, 9, 1, 2)}
-	var ear *Ear
+	var receiver *Receiver
 	b(func() {
 		var err error
-		ear, err = Listen(tunnel.Tunnel{Number: way.Number, Here: way.There, There: way.Here}, "vif9.0", net.HardwareAddr{0, 0x16, 0x3e, 0, 0, 7})
+		receiver, err = Listen(tunnel.Tunnel{Number: way.Number, Here: way.There, There: way.Here}, "vif9.0", net.HardwareAddr{0, 0x16, 0x3e, 0, 0, 7})
 		require.NoError(t, err)
 	})
 	for range 2 { // once more does no harm
@@ -112,13 +112,13 @@ ip -n hf-oclient address add 10.9.8.2/24 dev eth0; ip -n hf-oclient link set eth
 	}
 	ask([]byte("in the checkpoint before"))
 	for range 3 {
-		b(ear.Forget)
+		b(receiver.Forget)
 	}
 	ask([]byte("in no checkpoint"))
 	ask(make([]byte, 1<<20))
-	require.Less(t, len(ear.heard), 3)
+	require.Less(t, len(receiver.heard), 3)
 	b(func() {
-		questions, done, err := ear.Repeat("vif9.0", nil)
+		questions, done, err := receiver.Repeat("vif9.0", nil)
 		require.Positive(t, questions)
 		require.True(t, done)
 		require.NoError(t, err)
@@ -130,9 +130,9 @@ ip -n hf-oclient address add 10.9.8.2/24 dev eth0; ip -n hf-oclient link set eth
 	require.False(t, bytes.Contains(asked, make([]byte, largest)))
 
 	a(func() { require.NoError(t, Quiet("vif7.0")) })
-	b(func() { require.NoError(t, ear.Close()) })
+	b(func() { require.NoError(t, receiver.Close()) })
 	for _, name := range []string{"hf-oa", "hf-ob"} {
-		require.NotContains(t, spaces.Sh(t, "ip -n "+name+" -o link"), "hf7", "nothing is left")
+		require.NotContains(t, netns.Sh(t, "ip -n "+name+" -o link"), "hf7", "nothing is left")
 	}
 	ask([]byte("still there"))
 }

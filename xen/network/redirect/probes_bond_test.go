@@ -1,4 +1,4 @@
-package detour
+package redirect
 
 import (
 	"os/exec"
@@ -11,8 +11,8 @@ import (
 
 	"holdfast/xen/network/netprobe"
 	"holdfast/xen/network/probewire"
+	"holdfast/xen/testbed/netns"
 	"holdfast/xen/testbed/ovstest"
-	"holdfast/xen/testbed/spaces"
 )
 
 func TestProbesOnOpenVSwitchBond(t *testing.T) {
@@ -30,7 +30,7 @@ func TestProbesOnStaticLinkAggregation(t *testing.T) {
 	b := cableForBond(t)
 	a.AddBridge("br0")
 	a.Sh("ovs-vsctl add-bond br0 bond0 eth0 eth1 bond_mode=balance-slb")
-	spaces.Sh(t, `ip -n hf-pb link set eth0 address 02:00:00:00:00:02
+	netns.Sh(t, `ip -n hf-pb link set eth0 address 02:00:00:00:00:02
 tc -n hf-pswitch qdisc add dev to-b clsact
 tc -n hf-pswitch filter add dev to-b ingress protocol all u32 match u8 0 1 at -3 action mirred egress redirect dev to-a
 tc -n hf-pswitch filter add dev to-b ingress protocol all u32 match u8 1 1 at -3 action mirred egress redirect dev to-a1`)
@@ -39,17 +39,17 @@ tc -n hf-pswitch filter add dev to-b ingress protocol all u32 match u8 1 1 at -3
 }
 
 func TestProbesOnLinuxBond(t *testing.T) {
-	spaces.Need(t)
+	netns.Need(t)
 	for _, mode := range []string{"balance-xor", "balance-alb"} {
 		t.Run(mode, func(t *testing.T) {
-			a := spaces.Host(t, "hf-pa")
+			a := netns.Host(t, "hf-pa")
 			output, err := exec.Command("ip", "-n", "hf-pa", "link", "add", "name", "uplink", "type", "bond", "mode", mode, "miimon", "100").CombinedOutput()
 			if strings.Contains(string(output), "Unknown device type") {
-				spaces.Unsupported(t, "this kernel has no bonds")
+				netns.Unsupported(t, "this kernel has no bonds")
 			}
 			require.NoError(t, err, "%s", output)
 			b := cableForBond(t)
-			spaces.Sh(t, `for nic in eth0 eth1; do ip -n hf-pa link set $nic down; ip -n hf-pa link set $nic master uplink; done
+			netns.Sh(t, `for nic in eth0 eth1; do ip -n hf-pa link set $nic down; ip -n hf-pa link set $nic master uplink; done
 ip -n hf-pa link add name br0 up type bridge; ip -n hf-pa link set uplink up master br0`)
 			startProbing(t, a, b, probewire.NIC{Bridge: "br0"}).breakBondMembers()
 		})
@@ -58,9 +58,9 @@ ip -n hf-pa link add name br0 up type bridge; ip -n hf-pa link set uplink up mas
 
 // cableForBond connects eth0 and eth1 of host a to a switch. It returns host b, which has a bridge with one uplink.
 func cableForBond(t *testing.T) (b func(func())) {
-	b = spaces.Host(t, "hf-pb")
-	spaces.Host(t, "hf-pswitch")
-	spaces.Sh(t, cableToSwitch+`cable a; cable b
+	b = netns.Host(t, "hf-pb")
+	netns.Host(t, "hf-pswitch")
+	netns.Sh(t, cableToSwitch+`cable a; cable b
 ip -n hf-pswitch link add to-a1 up type veth peer name eth1 netns hf-pa; ip -n hf-pa link set eth1 up
 ip -n hf-pswitch link add name sw up type bridge; ip -n hf-pswitch link add name void up type bridge
 for port in a a1 b; do ip -n hf-pswitch link set to-$port master sw; done
@@ -81,7 +81,7 @@ func (p *probingPair) breakBondMembers() {
 	}
 	dropAtSwitch(p.t, "a1", "ingress egress")
 	p.awaitFailedMembers("with a carrier", "eth1")
-	spaces.Sh(p.t, "ip -n hf-pa link set eth1 down")
+	netns.Sh(p.t, "ip -n hf-pa link set eth1 down")
 	p.awaitFailedMembers("the bond no longer uses it")
 }
 

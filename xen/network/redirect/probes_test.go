@@ -1,4 +1,4 @@
-package detour
+package redirect
 
 import (
 	"fmt"
@@ -17,8 +17,8 @@ import (
 	"holdfast/xen/network/probewire"
 	"holdfast/xen/network/tunnel"
 	"holdfast/xen/network/vlan"
+	"holdfast/xen/testbed/netns"
 	"holdfast/xen/testbed/ovstest"
-	"holdfast/xen/testbed/spaces"
 )
 
 // probingHost is a namespace with a real wire. The test gives it its rounds.
@@ -77,21 +77,21 @@ cable() { ip -n hf-pswitch link add to-$1 up type veth peer name eth0 netns hf-p
 
 // dropAtSwitch has a port lose frames and keep its carrier. The switch needs a device called void.
 func dropAtSwitch(t *testing.T, host, directions string) (undo func()) {
-	spaces.Sh(t, fmt.Sprintf(`tc -n hf-pswitch qdisc add dev to-%s clsact
+	netns.Sh(t, fmt.Sprintf(`tc -n hf-pswitch qdisc add dev to-%s clsact
 for d in %s; do tc -n hf-pswitch filter add dev to-%[1]s $d protocol all u32 match u32 0 0 action mirred egress redirect dev void; done`,
 		host, directions))
-	return func() { spaces.Sh(t, "tc -n hf-pswitch qdisc del dev to-"+host+" clsact") }
+	return func() { netns.Sh(t, "tc -n hf-pswitch qdisc del dev to-"+host+" clsact") }
 }
 
 // speak has the client broadcast an ARP request.
 func speak(client func(func())) { client(func() { pings("10.9.30.99") }) }
 
 func TestProbesOnLinuxBridges(t *testing.T) {
-	spaces.Need(t)
-	a, b, client := spaces.Host(t, "hf-pa"), spaces.Host(t, "hf-pb"), spaces.Host(t, "hf-pclient")
-	spaces.Host(t, "hf-pswitch")
-	spaces.Host(t, "hf-pguest")
-	spaces.Sh(t, cableToSwitch+`
+	netns.Need(t)
+	a, b, client := netns.Host(t, "hf-pa"), netns.Host(t, "hf-pb"), netns.Host(t, "hf-pclient")
+	netns.Host(t, "hf-pswitch")
+	netns.Host(t, "hf-pguest")
+	netns.Sh(t, cableToSwitch+`
 ip -n hf-pswitch link add name sw up type bridge; ip -n hf-pswitch link add name void up type bridge
 for h in a b client; do cable $h; ip -n hf-pswitch link set to-$h master sw; done
 ip -n hf-pa link add alink type veth peer name alink netns hf-pb
@@ -169,17 +169,17 @@ ip -n hf-pclient address add 10.9.30.2/24 dev eth0`)
 		"ip -n hf-pa link set eth0 down": "ip -n hf-pa link set eth0 up",
 		"ip -n hf-pa link del eth0":      "cable a; ip -n hf-pswitch link set to-a master sw; ip -n hf-pa link set eth0 master xenbr0",
 	} {
-		spaces.Sh(t, fault)
+		netns.Sh(t, fault)
 		p.await(netprobe.CutOff, fault)
-		spaces.Sh(t, cableToSwitch+undo)
+		netns.Sh(t, cableToSwitch+undo)
 		p.await(netprobe.Works, undo)
 	}
 }
 
 // startVLANSwitch connects a through a trunk, b through a trunk that lacks VLAN 30, and a client in that VLAN.
 func startVLANSwitch(t *testing.T) (sw *ovstest.Host, client func(func())) {
-	sw, client = ovstest.Start(t, "hf-pswitch"), spaces.Host(t, "hf-pclient")
-	spaces.Sh(t, cableToSwitch+"cable a; cable b; cable client; ip -n hf-pclient address add 10.9.30.2/24 dev eth0")
+	sw, client = ovstest.Start(t, "hf-pswitch"), netns.Host(t, "hf-pclient")
+	netns.Sh(t, cableToSwitch+"cable a; cable b; cable client; ip -n hf-pclient address add 10.9.30.2/24 dev eth0")
 	sw.AddBridge("sw")
 	sw.Sh("ovs-vsctl add-port sw to-a trunks=30,31 -- add-port sw to-b trunks=31 -- add-port sw to-client tag=30")
 	return sw, client
@@ -223,14 +223,14 @@ ovs-vsctl --timeout=60 wait-until Port bond0 bond_active_slave=\"$(cat /sys/clas
 }
 
 func TestProbesOnBridgesThatFilterVLANs(t *testing.T) {
-	spaces.Need(t)
-	a, b := spaces.Host(t, "hf-pa"), spaces.Host(t, "hf-pb")
+	netns.Need(t)
+	a, b := netns.Host(t, "hf-pa"), netns.Host(t, "hf-pb")
 	for _, host := range []string{"hf-pa", "hf-pb"} {
 		if exec.Command("ip", "-n", host, "link", "add", "name", "br0", "up", "type", "bridge", "vlan_filtering", "1").Run() != nil {
-			spaces.Unsupported(t, "this kernel's bridges cannot filter VLANs")
+			netns.Unsupported(t, "this kernel's bridges cannot filter VLANs")
 		}
 	}
 	sw, client := startVLANSwitch(t)
-	spaces.Sh(t, "for h in a b; do ip -n hf-p$h link set eth0 master br0; bridge -n hf-p$h vlan add dev eth0 vid 30-31; done")
+	netns.Sh(t, "for h in a b; do ip -n hf-p$h link set eth0 master br0; bridge -n hf-p$h vlan add dev eth0 vid 30-31; done")
 	startProbing(t, a, b, probewire.NIC{Bridge: "br0", VLANs: vlan.Access(30)}).findMissingVLAN(sw, client)
 }

@@ -1,4 +1,4 @@
-// Package overhear has the host with a guest's twin hear what clients ask the guest. When the twin goes on in the guest's place it is asked that again, so
+// Package mirroring has the host with a guest's twin hear what clients ask the guest. When the twin goes on in the guest's place it is asked that again, so
 // its clients need not wait until their own network stacks repeat it:
 //
 //	network ─► bridge ─► card ─► guest          network ─► bridge ─► card ─► twin
@@ -8,7 +8,7 @@
 // and repeats what is lost, so nothing depends on it. The kernel does all of it while the guest runs.
 //
 // The guest's own small segments go with its checkpoint (Record), and Repeat sends those of the newest one again.
-package overhear
+package mirroring
 
 import (
 	"errors"

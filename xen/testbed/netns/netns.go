@@ -1,5 +1,5 @@
-// Package spaces gives tests hosts of their own: network namespaces of this machine.
-package spaces
+// Package netns gives tests hosts of their own: network namespaces of this machine.
+package netns
 
 import (
 	"os"
