@@ -136,7 +136,7 @@ func (n *Node) refuseStart(id model.VMID) obstacle {
 	return vm.NotHere
 }
 
-// changeFor translates an order into an entry of the control log. Its Kind is 0 if no single entry carries the order out.
+// changeFor translates a command into an entry of the control log. Its Kind is 0 if no single entry carries the order out.
 func (n *Node) changeFor(o *model.Command) pool.Change {
 	change := pool.Change{VM: o.VM, By: n.cfg.ID, Incarnation: n.incarnation, Node: o.Node}
 	switch o.Kind {

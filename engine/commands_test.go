@@ -17,7 +17,7 @@ func bump(t *testing.T, n *Node) {
 	require.Greater(t, n.pool.VM(7).Gen, before)
 }
 
-// TestCodes: whatever is wrong with an order is said at once, with a code for scripts.
+// TestCodes: whatever is wrong with a command is said at once, with a code for scripts.
 func TestCodes(t *testing.T) {
 	for name, c := range map[string]struct {
 		command model.Command
@@ -68,7 +68,7 @@ func TestTwoCreations(t *testing.T) {
 	}
 }
 
-// TestTimeIsOver: without a majority an order is refused when its time is over, and is not carried out later. One that the log was asked
+// TestTimeIsOver: without a majority a command is refused when its time is over, and is not carried out later. One that the log was asked
 // for is withdrawn, or, if the log was faster, carried out; either way people are told.
 func TestTimeIsOver(t *testing.T) {
 	n := leading(t)

@@ -28,7 +28,7 @@ type Config struct {
 	// Witness says of a member that is not in Witnesses, and joins later, that it only votes.
 	Witness bool
 	// Passive says that this host cannot find out which instances it has. It votes, and keeps the standings of its copies. But it does
-	// nothing for any VM, tells the other homes nothing, and refuses the orders that it would have to carry out.
+	// nothing for any VM, tells the other homes nothing, and refuses the commands that it would have to carry out.
 	Passive bool `json:",omitempty"`
 	// Contacts are members that a host which is not in Hosts turns to until the log tells it who
 	// the members are. Such a host does nothing before an operator has ordered the pool to take it in.
@@ -147,7 +147,7 @@ func (c *Config) Validate() error {
 	case t.HangAfter <= 0 || t.ShutdownAfter < 0:
 		return fmt.Errorf("%w: HangAfter %v must be positive, and ShutdownAfter %v not negative", ErrConfig, t.HangAfter, t.ShutdownAfter)
 	case t.RehomeAfter <= 0 || t.VoterLostAfter <= 0 || t.RepairAfter <= 0:
-		return fmt.Errorf("%w: RehomeAfter %v, VoterLostAfter %v and MendAfter %v must be positive", ErrConfig, t.RehomeAfter, t.VoterLostAfter, t.RepairAfter)
+		return fmt.Errorf("%w: RehomeAfter %v, VoterLostAfter %v and RepairAfter %v must be positive", ErrConfig, t.RehomeAfter, t.VoterLostAfter, t.RepairAfter)
 	case t.Far < 1 || t.Far > maxFar:
 		return fmt.Errorf("%w: Far is %d, want 1 to %d", ErrConfig, t.Far, maxFar)
 	case c.Voters != 0 && c.Voters != 3 && c.Voters != 5:

@@ -129,7 +129,7 @@ func (n *Node) beforeWrite(t *vmEntry) {
 	}
 }
 
-// discardCopy carries out the order to give up a diverged copy.
+// discardCopy carries out the command to give up a diverged copy.
 func (n *Node) discardCopy(id model.VMID) obstacle {
 	if in := n.refuseDiscard(id); in != (obstacle{}) {
 		return in

@@ -19,7 +19,7 @@
 //     FlagLost when a copy turns out to have lost some of it.
 //   - Deliver EventWake at the instant of the last EffectWake. A late one costs time,
 //     never safety; an early one is asked for again.
-//   - Hand over each operator's order with a number (EventOperator), and tell its giver what the notices with that number say.
+//   - Hand over each operator's command with a number (EventOperator), and tell its giver what the notices with that number say.
 //   - For VMs on shared storage, drive two timers of the host's hardware watchdog (lease.Timers), which go on
 //     when the daemon dies. This is the one duty on which safety in time depends; a runner that has no watchdog must
 //     not be given such VMs.

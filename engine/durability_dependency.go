@@ -85,7 +85,7 @@ func (n *Node) dependencyOf(e *model.Effect) uint64 {
 	case e.Kind == model.EffectWatchdogNext || e.Kind == model.EffectWatchdogKeep || e.Kind == model.EffectWatchdogOff:
 		return max(n.dependency.all, n.dependency.lease)
 	case e.VM == 0:
-		return n.dependency.newest // what people and other members are told of orders, of members and of faults
+		return n.dependency.newest // what people and other members are told of commands, of members and of faults
 	default:
 		return n.DependsOn(e.VM)
 	}

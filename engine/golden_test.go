@@ -135,7 +135,7 @@ func (s *scene) perform(command string, args golden.Args) {
 	}
 }
 
-// parseCommand returns the order that a command names.
+// parseCommand returns the command that a command names.
 func (s *scene) parseCommand(args golden.Args) model.Command {
 	kinds := map[string]model.CommandKind{
 		"stop": model.CommandStop, "start": model.CommandStart, "forget": model.CommandForget, "migrate": model.CommandMigrate, "level": model.CommandLevel,

@@ -10,7 +10,7 @@ import (
 	"holdfast/engine/model"
 )
 
-// submit gives an operator's order to a member.
+// submit gives an operator's command to a member.
 func (r *runner) submit(id model.NodeID, o model.Command) {
 	r.step(id, &model.Event{Kind: model.EventOperator, Command: o})
 }

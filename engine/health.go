@@ -91,11 +91,11 @@ func (n *Node) heardAgain(id model.NodeID) {
 	n.logCommands = slices.DeleteFunc(n.logCommands, func(c *logCommand) bool { return c.change.Kind == pool.KindFault && c.change.Part() == hostPart(id) })
 }
 
-// faulted takes that the log counted a fault. What an earlier life counted is learnt again at
+// faulted takes that the log counted a fault. What an earlier incarnation counted is learnt again at
 // the beginning of this one, at no known time, and does not count.
 func (n *Node) faulted(change *pool.Change) {
 	part := change.Part()
-	if change.By == n.cfg.ID && change.Incarnation == n.incarnation { // a new life applies the old ones again
+	if change.By == n.cfg.ID && change.Incarnation == n.incarnation { // a new incarnation applies the old ones again
 		n.out.Notify(model.NoticeFaultCounted, part.VM, part.Node).Detail = part.Component.String()
 	}
 	if n.now < n.graceUntil {
@@ -152,7 +152,7 @@ func (n *Node) serviced(change *pool.Change) {
 			t.TellSoon() // whoever waited for this home's word need not wait for the next one
 		}
 	}
-	if change.By != n.cfg.ID || change.Incarnation != n.incarnation { // an earlier life has told it, and it may be over by now
+	if change.By != n.cfg.ID || change.Incarnation != n.incarnation { // an earlier incarnation has told it, and it may be over by now
 		return
 	}
 	notice := n.out.Notify(kind, change.VM, change.Node)

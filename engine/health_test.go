@@ -21,7 +21,7 @@ func TestToldWhenAllIsLearnt(t *testing.T) {
 	require.Equal(t, n.now, v.NextWake())
 }
 
-// TestToldOnce: a member that restarts reads the log again. What an earlier life has told of it may be over.
+// TestToldOnce: a member that restarts reads the log again. What an earlier incarnation has told of it may be over.
 func TestToldOnce(t *testing.T) {
 	n := testNode(t, 1)
 	n.incarnation = 2

@@ -106,7 +106,7 @@ func TestHeartbeatOfAFarHostCountsAsContact(t *testing.T) {
 	require.Empty(t, r.members[3].node.Unheard())
 }
 
-// TestWritesLeaveACutLinkBeforeItIsDown: patience with a silent host costs a guest nothing when only a cable fails. A member's new life changes nothing in that.
+// TestWritesLeaveACutLinkBeforeItIsDown: patience with a silent host costs a guest nothing when only a cable fails. A member's new incarnation changes nothing in that.
 func TestWritesLeaveACutLinkBeforeItIsDown(t *testing.T) {
 	const patience = 5 * time.Second
 	r := newRunner(t, 3, func(c *engine.Config) {

@@ -78,7 +78,7 @@ func (h host) Propose(change *pool.Change) {
 	}
 }
 
-// Answer gives the answer to the order that the VM was carrying out.
+// Answer gives the answer to the command that the VM was carrying out.
 func (h host) Answer(id model.VMID, in obstacle) {
 	t := h.vm(id)
 	h.answer(t.caller, in)

@@ -64,7 +64,7 @@ func proceed(n *Node) {
 	}
 }
 
-// answers returns what became of orders: their numbers, with the code of those that were refused.
+// answers returns what became of commands: their numbers, with the code of those that were refused.
 func answers(n *Node) map[uint64]model.Code {
 	got := map[uint64]model.Code{}
 	for i := range n.out.List {
@@ -76,7 +76,7 @@ func answers(n *Node) map[uint64]model.Code {
 	return got
 }
 
-// said returns what people were told of orders that are refused.
+// said returns what people were told of commands that are refused.
 func said(n *Node) (reasons []string) {
 	for i := range n.out.List {
 		if e := &n.out.List[i]; e.Kind == model.EffectNotify && e.Notice.Kind == model.NoticeRefused {

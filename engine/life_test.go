@@ -9,7 +9,7 @@ import (
 	"holdfast/engine/model"
 )
 
-// TestSessionsOfLives: no life has a session of another one, of this node or of another, and a later life is followed whatever its numbers are.
+// TestSessionsOfLives: no incarnation has a session of another one, of this node or of another, and a later incarnation is followed whatever its numbers are.
 func TestSessionsOfLives(t *testing.T) {
 	n, other := testNode(t, 1), testNode(t, 2)
 	n.incarnation, n.sessions = 1, 1<<20
@@ -25,7 +25,7 @@ func TestSessionsOfLives(t *testing.T) {
 }
 
 // TestOvertakenHeartbeat: a heartbeat that comes over a slow link after a newer one shows that this link works, and when the next one is due there. The
-// first one of another life is newer than all before.
+// first one of another incarnation is newer than all before.
 func TestOvertakenHeartbeat(t *testing.T) {
 	n := testNode(t, 1)
 	n.now = n.graceUntil.Add(time.Second)

@@ -35,7 +35,7 @@ func (n *Node) greetLeader() {
 	}
 	first := n.ledIn == 0
 	if n.ledIn = n.log.Term(); first {
-		return // a new life has yet to learn what was decided without it
+		return // a new incarnation has yet to learn what was decided without it
 	}
 	for _, t := range n.vms {
 		if t.Hurry() {

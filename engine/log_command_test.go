@@ -55,7 +55,7 @@ func TestLeaveThenJoin(t *testing.T) {
 	require.Equal(t, model.Nodes(1, 2, 3), n.pool.Members().Staying())
 }
 
-// TestOrderInSnapshot: an order that a snapshot has decided has its answer as well, unless others have ordered something else since.
+// TestOrderInSnapshot: a command that a snapshot has decided has its answer as well, unless others have ordered something else since.
 func TestOrderInSnapshot(t *testing.T) {
 	resume := pool.Change{Kind: pool.KindMaintain, By: 2, Node: 2, Override: true}
 	for name, c := range map[string]struct {
@@ -80,7 +80,7 @@ func TestOrderInSnapshot(t *testing.T) {
 	}
 }
 
-// TestOrderOfEarlierLife: it is void once one of this life is decided, whatever its number is.
+// TestOrderOfEarlierLife: it is void once one of this incarnation is decided, whatever its number is.
 func TestOrderOfEarlierLife(t *testing.T) {
 	n := leading(t)
 	n.handleCommand(&model.Command{Kind: model.CommandMaintain, Node: 2})

@@ -38,7 +38,7 @@ func (n *Node) hostLost(p *peer) {
 	case n.log.Leading():
 		n.fault(hostPart(p.id))
 	case p.incarnation == 0:
-		// It was not there when this life began: others have counted that, if it was to be counted.
+		// It was not there when this incarnation began: others have counted that, if it was to be counted.
 	case lead == model.NoNode || lead == p.id || n.peers[lead].suspected:
 		p.loss.owe(false)
 	}

@@ -158,7 +158,7 @@ func (n *Node) steer() {
 	}
 }
 
-// membersChanged says what became of an order about the members.
+// membersChanged says what became of a command about the members.
 func (n *Node) membersChanged(before pool.Members, change *pool.Change) {
 	after := n.pool.Members()
 	if before != after {

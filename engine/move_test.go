@@ -22,7 +22,7 @@ func migrate(r *runner, at model.NodeID, how model.Move) {
 	r.step(at, &model.Event{Kind: model.EventOperator, Command: model.Command{Kind: model.CommandMigrate, ID: 1, VM: 1, Move: how}})
 }
 
-// TestMoveWaitsForShutdownTime: a guest that ignores the request runs until its time is over, and the order is answered only then.
+// TestMoveWaitsForShutdownTime: a guest that ignores the request runs until its time is over, and the command is answered only then.
 func TestMoveWaitsForShutdownTime(t *testing.T) {
 	r := movablePool(t, 0)
 	migrate(r, 3, model.MoveDefault)

@@ -48,7 +48,7 @@ type Node struct {
 	nic         bool
 	avoidRoutes model.NodeSet // see model.EventAvoidRoute
 	noTunnel    model.NodeSet // likewise
-	inventoried bool          // what an earlier life left behind is known
+	inventoried bool          // what an earlier incarnation left behind is known
 	// inMaintenance and evacuated are what was said about this host's maintenance.
 	inMaintenance, evacuated bool
 
@@ -159,7 +159,7 @@ func (n *Node) Step(now model.Time, ev *model.Event) []model.Effect {
 			n.fallSilent()
 			return n.out.List
 		}
-		if n.inventoried { // not before it is known which instances an earlier life left behind
+		if n.inventoried { // not before it is known which instances an earlier incarnation left behind
 			n.keepLease()
 			n.maintained()
 			n.reconcile()
@@ -367,12 +367,12 @@ func (n *Node) wake() {
 	n.out.Add(model.EffectWake, 0).At = next
 }
 
-// nextSession returns a number that no session of any life of any node has had, higher than those before it. From the
-// highest bits down it has the number of the life, of the session in it, and of the node. Lives of two nodes may have
+// nextSession returns a number that no session of any incarnation of any node has had, higher than those before it. From the
+// highest bits down it has the number of the incarnation, of the session in it, and of the node. Lives of two nodes may have
 // the same number.
 //
-// More than 2^26 sessions of one life, years of one a second, are carried into the number of the life. If lives are
-// numbered by seconds, the next life is far above that.
+// More than 2^26 sessions of one incarnation, years of one a second, are carried into the number of the incarnation. If lives are
+// numbered by seconds, the next incarnation is far above that.
 func (n *Node) nextSession() uint64 {
 	n.sessions++
 	return n.incarnation<<32 + n.sessions<<6 | uint64(n.cfg.ID)

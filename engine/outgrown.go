@@ -13,7 +13,7 @@ func (n *Node) outgrow(why error) {
 	}
 }
 
-// fallSilent ends the part that this life takes in the pool.
+// fallSilent ends the part that this incarnation takes in the pool.
 func (n *Node) fallSilent() {
 	for _, t := range n.vms {
 		if t.HasInstance() {
@@ -32,7 +32,7 @@ func (n *Node) fallSilent() {
 	n.wakeAt = model.Never
 }
 
-// silent takes an event in a life that takes no part any more.
+// silent takes an event in an incarnation that takes no part any more.
 func (n *Node) silent(ev *model.Event) {
 	switch ev.Kind {
 	case model.EventStart:

@@ -12,7 +12,7 @@ type peer struct {
 	present     uint8 // links that exist, one bit each
 	links       [model.NumLinks]link
 	incarnation uint64
-	beat        model.Seq // its newest heartbeat of that life; 0: none came yet, or they have no numbers
+	beat        model.Seq // its newest heartbeat of that incarnation; 0: none came yet, or they have no numbers
 	suspected   bool
 	since       model.Time    // when the suspicion began or ended
 	wellAt      model.Time    // when it was last heard well
@@ -28,7 +28,7 @@ type peer struct {
 	eager       int           // heartbeats to send to it at full rate although it is far
 	paced       int           // the pace at which this node spoke to it last
 	loss        loss
-	settled     uint64 // its orders up to this number were answered, and are forgotten here
+	settled     uint64 // its commands up to this number were answered, and are forgotten here
 
 	// position is the highest one in the control log that its own heartbeats have stated, in any of its incarnations.
 	position model.Position
@@ -37,7 +37,7 @@ type peer struct {
 // link is one way to a peer.
 type link struct {
 	heardAt model.Time // last heartbeat
-	number  model.Seq  // of the newest one in the peer's present life
+	number  model.Seq  // of the newest one in the peer's present incarnation
 	pace    int        // heartbeat intervals until the next one, as the last one said; 0: none came yet
 	echoed  bool       // the peer hears this node on it
 	up      bool       // heard and echoed
@@ -48,11 +48,11 @@ type link struct {
 	interval, timeout time.Duration // as of the last heartbeat; 0: as configured. See rate.
 }
 
-// eagerBeats is the number of full-rate heartbeats that a far member gets when it has begun a new life, or was near
+// eagerBeats is the number of full-rate heartbeats that a far member gets when it has begun a new incarnation, or was near
 // until now. So one lost heartbeat does not make it a suspect.
 const eagerBeats = 3
 
-// greet gives every link the benefit of the doubt at the beginning of a life.
+// greet gives every link the benefit of the doubt at the beginning of an incarnation.
 func (n *Node) greet() {
 	for _, id := range n.others {
 		n.presumeUp(&n.peers[id])
@@ -234,7 +234,7 @@ func (n *Node) believe(p *peer, m *model.Message) {
 	p.gone, p.leaving = m.Flags.Has(model.FlagGone), m.Flags.Has(model.FlagOff)
 	p.logWaits = decodeLogWaits(m.Data)
 	for i := range p.links {
-		// At the beginning of a life nobody can have heard this node on every link yet.
+		// At the beginning of an incarnation nobody can have heard this node on every link yet.
 		p.links[i].echoed = m.Links&(1<<i) != 0 || n.now < max(n.graceUntil, p.graceUntil)
 		p.links[i].garbled = m.Epoch&(1<<i) != 0
 	}

@@ -38,14 +38,14 @@ func carriesDiskData(kind model.MessageKind) bool {
 	return kind == model.MsgWrite || kind == model.MsgCopy || kind == model.MsgShipWrite || kind == model.MsgShipExtent
 }
 
-// inIncarnation notes in which life a member is; false: it is nobody we know, it is refused, or the life is over.
+// inIncarnation notes in which incarnation a member is; false: it is nobody we know, it is refused, or the incarnation is over.
 func (n *Node) inIncarnation(p *peer, incarnation uint64) bool {
 	if p.id == model.NoNode || p.outdated() || incarnation < p.incarnation {
 		return false
 	}
 	if incarnation > p.incarnation {
 		if p.incarnation != 0 {
-			n.log.Suspect(n.now, p.id) // what it led or promised in its earlier life is over
+			n.log.Suspect(n.now, p.id) // what it led or promised in its earlier incarnation is over
 			n.logBusy = true
 		}
 		p.incarnation, p.beat, p.eager, p.leaving = incarnation, 0, eagerBeats, false

@@ -121,7 +121,7 @@ func newPool(t require.TestingT, members int, hosts, witnesses model.NodeSet, co
 	return r
 }
 
-// start begins a life of the daemon of a member.
+// start begins an incarnation of the daemon of a member.
 func (r *runner) start(id model.NodeID) {
 	m := r.members[id]
 	config := testConfig(id, r.hosts, r.witnesses)
@@ -172,7 +172,7 @@ func (r *runner) step(id model.NodeID, ev *model.Event) {
 	}
 }
 
-// later lets an event happen to the present life of a member.
+// later lets an event happen to the present incarnation of a member.
 func (r *runner) later(id model.NodeID, d time.Duration, ev model.Event) {
 	r.count++
 	r.queue = append(r.queue, due{at: r.now.Add(d), number: r.count, to: id, incarnation: r.members[id].incarnation, ev: ev})

@@ -11,7 +11,7 @@ import (
 // PeerStatus is what a node sees of another member.
 type PeerStatus struct {
 	ID model.NodeID
-	// Heard: it was heard in this life, and is not suspected.
+	// Heard: it was heard in this incarnation, and is not suspected.
 	Heard bool
 	// Links are the networks that lead to it, Up those that work both ways; one bit each, 1<<model.LinkA1 the first.
 	Links, Up uint8
@@ -113,14 +113,14 @@ func (n *Node) Moving(vm model.VMID) model.Move {
 	return 0
 }
 
-// Judge returns why an order would be refused as things are now; CodeNone: this member sees nothing in its way. What only another host can know
+// Judge returns why a command would be refused as things are now; CodeNone: this member sees nothing in its way. What only another host can know
 // is left out of account.
 func (n *Node) Judge(o *model.Command) (model.Code, string) {
 	in := n.judge(o)
 	return in.Code, in.Why
 }
 
-// Moot reports whether what an order asks for is so already. Such an order counts as done, whatever Judge has against it.
+// Moot reports whether what a command asks for is so already. Such a command counts as done, whatever Judge has against it.
 func (n *Node) Moot(o *model.Command) bool {
 	change := n.changeFor(o)
 	return n.Decides() && n.inEffect(&change)

@@ -16,11 +16,11 @@ type vmTable struct {
 	due     []model.Time        // by index in vms: when it has to be woken
 	touched []*vmEntry          // those of which due and needs may be out of date
 	needs   vm.Needs            // of all
-	erased  map[model.VMID]bool // the VMs whose copy this life has had erased
+	erased  map[model.VMID]bool // the VMs whose copy this incarnation has had erased
 	dropped bool                // a VM is not at home here any more
 	shrunk  bool                // one was taken out since the windows were last shared
 
-	past map[model.VMID]model.Gen // the forgotten VMs that this life has let go, with their last generation
+	past map[model.VMID]model.Gen // the forgotten VMs that this incarnation has let go, with their last generation
 
 	leaseUnused bool // a VM on shared storage was forgotten, and nothing of it is left here
 }
@@ -28,7 +28,7 @@ type vmTable struct {
 // vmEntry is a VM in the roster.
 type vmEntry struct {
 	*vm.VM
-	caller  caller   // who waits for the answer to the order that the VM carries out
+	caller  caller   // who waits for the answer to the command that the VM carries out
 	decided uint64   // number of the record that holds its newest decision
 	stale   bool     // it has to be reconciled
 	index   int      // in the list of VMs
@@ -151,7 +151,7 @@ func (r *vmTable) nextWake() model.Time {
 	return at
 }
 
-// erase has the runner forget a copy of a VM of which this host is to keep nothing. It does so once in each life,
+// erase has the runner forget a copy of a VM of which this host is to keep nothing. It does so once in each incarnation,
 // because an earlier one may have crashed before it was done.
 func (n *Node) erase(cfg *pool.Config) {
 	if n.incarnation != 0 && !n.cfg.Passive && !n.erased[cfg.VM] {
@@ -160,7 +160,7 @@ func (n *Node) erase(cfg *pool.Config) {
 	}
 }
 
-// letGo ends everything that this host has of VMs that were forgotten, and leaves their disks. It is asked for once in a life: an earlier
+// letGo ends everything that this host has of VMs that were forgotten, and leaves their disks. It is asked for once in an incarnation: an earlier
 // one may have crashed before it was done.
 func (n *Node) letGo() {
 	for _, p := range n.pool.Forgotten() {

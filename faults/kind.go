@@ -178,7 +178,7 @@ func (k Kind) Repairs() bool {
 	return false
 }
 
-// Breaks reports whether the kind is a fault in the strict sense: it neither mends, nor is it an order, nor harmless by itself.
+// Breaks reports whether the kind is a fault in the strict sense: it neither mends, nor is it a command, nor harmless by itself.
 func (k Kind) Breaks() bool { return !k.Repairs() && k.Class() != ClassOperator && k != SaveDisk }
 
 // OnSystem reports whether the kind can hit a member's own disk, with SystemDisk in place of a VM.

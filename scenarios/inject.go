@@ -128,7 +128,7 @@ func (w *simulation) hitSoftware(f *faults.Fault, m model.NodeID) {
 	}
 }
 
-// submit gives an operator's order; members are addressed by m where there is one.
+// submit gives an operator's command; members are addressed by m where there is one.
 func (w *simulation) submit(f *faults.Fault, m, peer model.NodeID) {
 	switch f.Kind {
 	case faults.Override:
@@ -193,7 +193,7 @@ var (
 	modes = map[faults.Repair]model.RepairMode{faults.RepairAlways: model.RepairAlways, faults.RepairNever: model.RepairNever}
 )
 
-// RuleOf returns the order that a fault of the kind MTBF stands for, without its member and VM.
+// RuleOf returns the command that a fault of the kind MTBF stands for, without its member and VM.
 func RuleOf(f *faults.Fault) model.Command {
 	return model.Command{Kind: model.CommandRepair, Component: parts[f.Part], Repair: model.Repair{Mode: modes[f.Repair], MTBF: f.Amount}}
 }

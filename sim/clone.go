@@ -39,7 +39,7 @@ func (m *member) admits(from model.NodeID, machine *runner.Machine) runner.Verdi
 }
 
 // clone is a second machine with a copy of a member's system disk, at other addresses and on healthy links. It runs an
-// engine of its own, in a newer life than the member's.
+// engine of its own, in a newer incarnation than the member's.
 //
 // Nothing is sent to it, and it has no guests. So a pool that admits it has lost the member, which is no less than
 // what that costs real hosts.

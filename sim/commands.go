@@ -16,29 +16,29 @@ func (w *World) DeclareDead(id, dead model.NodeID) {
 	w.submit(id, model.Command{Kind: model.CommandDeclareDead, Node: dead})
 }
 
-// ForceStart is the operator's order to start a VM from the copy on a host.
+// ForceStart is the operator's command to start a VM from the copy on a host.
 func (w *World) ForceStart(id model.NodeID, vm model.VMID) {
 	w.monitor.vms[vm].ordered, w.monitor.vms[vm].forced = id, id
 	w.submit(id, model.Command{Kind: model.CommandForceStart, VM: vm, Node: id})
 }
 
-// submit gives a member an order.
+// submit gives a member a command.
 func (w *World) submit(id model.NodeID, o model.Command) {
 	if id != model.NoNode {
 		w.At(w.now, func() { w.give(w.nodes[id], o) })
 	}
 }
 
-// operatorPatience is how often an operator whose order nobody takes looks for another member, every operatorPause.
+// operatorPatience is how often an operator whose command nobody takes looks for another member, every operatorPause.
 const (
 	operatorPatience = 100
 	operatorPause    = 100 * time.Millisecond
 )
 
-// persistent is for how long an operator lets those orders wait that he would repeat until they are carried out.
+// persistent is for how long an operator lets those commands wait that he would repeat until they are carried out.
 const persistent = 10 * time.Minute
 
-// toPool gives an order to the first member that works, knows itself to be one and can reach the pool. The
+// toPool gives a command to the first member that works, knows itself to be one and can reach the pool. The
 // order must not be about it. It passes the order on if it has to.
 func (w *World) toPool(o model.Command) { w.submitFrom(o, operatorPatience) }
 
@@ -123,7 +123,7 @@ func (w *World) clearFaults(looks int) {
 	}
 }
 
-// StateRule has a rule stated for a component; the order needs no kind.
+// StateRule has a rule stated for a component; the command needs no kind.
 func (w *World) StateRule(o model.Command) {
 	o.Kind, o.Within = model.CommandRepair, persistent
 	w.toPool(o)
@@ -141,30 +141,30 @@ func (w *World) CommandVM(vm model.VMID) {
 // HandOver has the VM, on shared storage, run by its other home.
 func (w *World) HandOver(vm model.VMID) { w.toPool(model.Command{Kind: model.CommandHandOver, VM: vm}) }
 
-// FailOver is the operator's order to a host to start a VM from the recovery copy there.
+// FailOver is the operator's command to a host to start a VM from the recovery copy there.
 func (w *World) FailOver(id model.NodeID, vm model.VMID) {
 	w.monitor.vms[vm].failOver = true
 	w.submit(id, model.Command{Kind: model.CommandFailOver, VM: vm, Node: id})
 }
 
-// FailBack is the order to return a VM, which runs on its recovery copy on a host, to its homes.
+// FailBack is the command to return a VM, which runs on its recovery copy on a host, to its homes.
 func (w *World) FailBack(id model.NodeID, vm model.VMID) {
 	w.submit(id, model.Command{Kind: model.CommandFailBack, VM: vm, Within: persistent})
 }
 
-// TestFailOver is the order to the host with a VM's recovery copy to try it.
+// TestFailOver is the command to the host with a VM's recovery copy to try it.
 func (w *World) TestFailOver(id model.NodeID, vm model.VMID) {
 	w.submit(id, model.Command{Kind: model.CommandTestFailOver, VM: vm})
 }
 
-// AddRecovery is the operator's order to give a VM a recovery copy on a host. The VM must have been declared as Covered.
+// AddRecovery is the operator's command to give a VM a recovery copy on a host. The VM must have been declared as Covered.
 func (w *World) AddRecovery(vm model.VMID, id model.NodeID, target time.Duration) {
 	cfg := w.Config(vm)
 	moves := cfg.Recovery != model.NoNode && cfg.Recovery != id && cfg.Former.Empty()
 	w.toPool(model.Command{Kind: model.CommandAddRecovery, Within: persistent, VM: vm, Node: id, Target: target, Retain: moves})
 }
 
-// RemoveRecovery is the order to end it.
+// RemoveRecovery is the command to end it.
 func (w *World) RemoveRecovery(vm model.VMID) {
 	w.vms[vm].recovery = model.NoNode // nobody orders it again
 	w.toPool(model.Command{Kind: model.CommandRemoveRecovery, Within: persistent, VM: vm})

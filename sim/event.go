@@ -29,8 +29,8 @@ const (
 	evWatchdog                       // a timer of the hardware watchdog of node ends; id is the timer
 	evOff                            // the guest of vm on node powers itself off
 	evDestroyed                      // nothing of the instance of vm on node is left
-	evPart                           // part id of a stream arrives at node; msg has its sender, life (ID), session and copy (Seq)
-	evPartDone                       // the confirmation of part id of the stream life arrives at node
+	evPart                           // part id of a stream arrives at node; msg has its sender, incarnation (ID), session and copy (Seq)
+	evPartDone                       // the confirmation of part id of the stream incarnation arrives at node
 	evPartDue                        // it should have been there by now
 	evQuiet                          // the guest of vm on node stands still, to be captured
 	evCaptured                       // it runs again, and the engine hears of its checkpoint, which has id pages
@@ -76,7 +76,7 @@ type attachment struct {
 	refs    int
 	sectors []disk.Sector
 	ck      guest.Checkpoint
-	state   uint64     // checkpoint: life of the instance that it was taken from
+	state   uint64     // checkpoint: incarnation of the instance that it was taken from
 	copy    uint64     // checkpoint: number of the first copy that it builds on
 	at      model.Time // when the checkpoint was taken, or the guest made the write (for checks)
 	bulk    int64      // checkpoint: bytes beyond the pages that the model really has, which lack at the other home

@@ -158,7 +158,7 @@ func (p *place) lastWord() {
 	}
 }
 
-// sayLater lets this life of the daemon hear something of an instance of the generation gen.
+// sayLater lets this incarnation of the daemon hear something of an instance of the generation gen.
 func (p *place) sayLater(kind model.EventKind, gen model.Gen, after time.Duration, flags model.Flags) {
 	ev := p.w.after(after, classDevice, p.m.id, evGuest)
 	ev.vm, ev.incarnation, ev.id, ev.gen, ev.io, ev.flags = p.vm.id, p.m.incarnation, uint64(kind), gen, model.IO{}, flags
@@ -239,7 +239,7 @@ func (p *place) adopt(e *model.Effect) {
 	p.w.tape.instance(p)
 }
 
-// capture has the guest stand still, to stage its state. It comes after what an earlier life of the daemon
+// capture has the guest stand still, to stage its state. It comes after what an earlier incarnation of the daemon
 // has begun: a creation, or another capture.
 func (p *place) capture(e *model.Effect) {
 	if !p.inst.present {
@@ -325,7 +325,7 @@ func (p *place) captured(flags model.Flags, gen model.Gen, epoch model.Epoch) {
 	staged := p.staged.get(epoch)
 	if p.m.node == nil || staged == nil {
 		if p.m.node != nil && p.inst.voided == p.m.incarnation && !p.inst.final {
-			p.inst.suspended = false // another life has adopted it, and waits for no state of it
+			p.inst.suspended = false // another incarnation has adopted it, and waits for no state of it
 			p.deliverWaiting()
 		}
 		return // if nobody is there to let it run, it stays suspended until it is adopted

@@ -31,7 +31,7 @@ type member struct {
 	frozen          bool
 	stopped         bool // the daemon, by a signal
 	hostIncarnation uint64
-	returns         uint64     // the life of the host that began to shut down, and was given power again meanwhile
+	returns         uint64     // the incarnation of the host that began to shut down, and was given power again meanwhile
 	lostPower       model.Time // when it last did; -1: never
 	disturbed       model.Time // when something last changed how it runs or what its clock shows (for checks)
 	slow            int        // factor of its CPU
@@ -42,7 +42,7 @@ type member struct {
 	clock clock
 
 	watchdog watchdog
-	wasReset bool            // by the watchdog, since the last life of the daemon
+	wasReset bool            // by the watchdog, since the last incarnation of the daemon
 	parted   map[string]bool // it does not reach these shared storages
 
 	store       disk.Store
@@ -50,16 +50,16 @@ type member struct {
 	savedCopies []*savedCopy // by VMID
 
 	machine    *runner.Machine // the same in every boot: real ones outlast the window of runner.Identity, simulated ones need not
-	identities []identity      // by NodeID: which machine this life of the daemon takes for each member
+	identities []identity      // by NodeID: which machine this incarnation of the daemon takes for each member
 
 	node        *engine.Node // nil: the daemon is down
 	incarnation uint64       // of the daemon; those of two members may be the same
-	began       model.Time   // when that life did
+	began       model.Time   // when that incarnation did
 	wakeID      uint64       // the newest EffectWake
 	old         bool         // its daemon stands for the previous release
 	wakeAt      model.Time   // what it asked for, on the member's clock
 
-	queue   runner.Queue  // of this life's effects
+	queue   runner.Queue  // of this incarnation's effects
 	system  disk.Health   // of the system disk
 	stuck   bool          // a sync waits for it
 	syncing int           // records in the store that the sync under way covers
@@ -141,7 +141,7 @@ func (m *member) device(e *event) {
 	}
 }
 
-// begin starts a life of the daemon from what its disk holds.
+// begin starts an incarnation of the daemon from what its disk holds.
 func (m *member) begin() {
 	w := m.w
 	if m.frozen { // the process starts when the machine goes on
@@ -218,7 +218,7 @@ func (w *World) submitVMs(m *member) {
 	}
 }
 
-// die ends the daemon's life: everything it held in memory is gone.
+// die ends the daemon's incarnation: everything it held in memory is gone.
 func (m *member) die() {
 	if m.node == nil {
 		return

@@ -9,7 +9,7 @@ import (
 	"holdfast/engine/pool"
 )
 
-// given is an order that a member took.
+// given is a command that a member took.
 type given struct {
 	command     model.Command
 	by          model.NodeID
@@ -18,11 +18,11 @@ type given struct {
 	answered    bool
 }
 
-// answerSlack is how much longer than an order may take its answer may take. The order may have been passed on, or
+// answerSlack is how much longer than a command may take its answer may take. The command may have been passed on, or
 // asked of a majority that is lost just then.
 const answerSlack = 10 * time.Second
 
-// give hands an order to a member, with a number of its own.
+// give hands a command to a member, with a number of its own.
 func (w *World) give(m *member, o model.Command) {
 	if !m.running() {
 		return
@@ -33,7 +33,7 @@ func (w *World) give(m *member, o model.Command) {
 	m.tell(&model.Event{Kind: model.EventOperator, Command: o})
 }
 
-// answers checks that an order has one answer, at the member that took it (R10).
+// answers checks that a command has one answer, at the member that took it (R10).
 func (o *monitor) answers(m *member, n *model.Notice) {
 	if n.Command == 0 || n.Kind != model.NoticeDone && n.Kind != model.NoticeRefused {
 		return
@@ -49,7 +49,7 @@ func (o *monitor) answers(m *member, n *model.Notice) {
 	g.answered = true
 }
 
-// unanswered checks that no order is left without an answer while the daemon lives that took it (R10).
+// unanswered checks that no command is left without an answer while the daemon lives that took it (R10).
 func (o *monitor) unanswered() {
 	for i := range o.commands {
 		g := &o.commands[i]

@@ -74,7 +74,7 @@ func (o *monitor) overwrites(p *place) {
 	}
 }
 
-// DiscardCopy is the operator's order to give up a host's diverged copy of a VM.
+// DiscardCopy is the operator's command to give up a host's diverged copy of a VM.
 func (w *World) DiscardCopy(id model.NodeID, vm model.VMID) {
 	if p := w.nodes[id].vms[vm]; p != nil {
 		p.diverged = false

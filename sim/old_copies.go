@@ -32,7 +32,7 @@ func (p *place) awaitSuccessors() {
 	p.keepCopy(model.FlagHold)
 	var retry func()
 	retry = func() {
-		if m.incarnation != incarnation || m.node == nil || !p.old { // the next life asks for it again
+		if m.incarnation != incarnation || m.node == nil || !p.old { // the next incarnation asks for it again
 			return
 		}
 		switch cfg := m.node.Pool().VM(p.vm.id); {

@@ -29,12 +29,12 @@ type place struct {
 	lost              bool         // the copy lacks what it had promised, until the pool counts on it again
 	liar              bool         // found out, and not seen to by anybody since
 
-	// Operations under way. A new ops life ends them all, except for openings.
+	// Operations under way. A new ops incarnation ends them all, except for openings.
 	opsIncarnation uint64
 	opening        opening
 	records        []*attachment // intent records on their way
 	hung           []event       // those that a hanging disk does not finish
-	gone           uint64        // the ops life that ended with the host: what had left it still reaches shared storage
+	gone           uint64        // the ops incarnation that ended with the host: what had left it still reaches shared storage
 
 	inst    instance
 	remnant bool // a creation that failed left a domain behind, which never runs
@@ -84,7 +84,7 @@ type instance struct {
 	present     bool
 	booting     bool   // the toolstack is at work, or the guest has not begun to run
 	fed         bool   // created from a checkpoint, which the daemon feeds
-	voided      uint64 // life of the daemon that took the instance over
+	voided      uint64 // incarnation of the daemon that took the instance over
 	suspended   bool
 	stopBy      model.Time // when a guest that does not stand still for a capture goes on
 	capturing   bool
@@ -118,8 +118,8 @@ type call struct {
 	io    model.IO
 	at    model.Time
 	att   *attachment
-	asked bool  // this life of the daemon has it
-	done  uint8 // a bit for each piece that some life has completed without an error (for checks)
+	asked bool  // this incarnation of the daemon has it
+	done  uint8 // a bit for each piece that some incarnation has completed without an error (for checks)
 }
 
 // payloads is a cache of the daemon. Each attachment counts as 1 towards its limit.

@@ -33,7 +33,7 @@ func (w *World) operatorAt(v *load) model.NodeID {
 	return model.NoNode
 }
 
-// creation returns the order to protect a VM.
+// creation returns the command to protect a VM.
 func (w *World) creation(v *load) model.Command {
 	o := model.Command{Kind: model.CommandCreate, Within: persistent, VM: v.id, Level: v.spec.Level, Shared: v.spec.Shared, Node: v.homes[0]}
 	if v.homes[0] != model.NoNode {
@@ -45,7 +45,7 @@ func (w *World) creation(v *load) model.Command {
 	return o
 }
 
-// cover returns the order to give a VM its recovery copy.
+// cover returns the command to give a VM its recovery copy.
 func (v *load) cover() model.Command {
 	return model.Command{Kind: model.CommandAddRecovery, Within: persistent, VM: v.id, Node: v.recovery, Target: v.spec.Target}
 }

@@ -48,15 +48,15 @@ func (w *World) PowerOffVM(vm model.VMID) {
 	}
 }
 
-// StopVM is the order to switch a VM off.
+// StopVM is the command to switch a VM off.
 func (w *World) StopVM(vm model.VMID) { w.toPool(model.Command{Kind: model.CommandStop, VM: vm}) }
 
-// StartVM is the order to switch it on again.
+// StartVM is the command to switch it on again.
 func (w *World) StartVM(vm model.VMID) {
 	w.toPool(model.Command{Kind: model.CommandStart, VM: vm, Within: persistent})
 }
 
-// StartAll has all VMs switched on that are off. The operator looks every second for half a minute, because an order to switch one off may
+// StartAll has all VMs switched on that are off. The operator looks every second for half a minute, because a command to switch one off may
 // still be on its way. A VM is switched on only when its copies are current, so a run converges only if stopped VMs resync (R9).
 func (w *World) StartAll() { w.startAll(30) }
 
@@ -92,10 +92,10 @@ func (w *World) awaitsResync(cfg *pool.Config) bool {
 	return !equal
 }
 
-// ForgetVM is the order to end the protection of a VM that is off.
+// ForgetVM is the command to end the protection of a VM that is off.
 func (w *World) ForgetVM(vm model.VMID) { w.toPool(model.Command{Kind: model.CommandForget, VM: vm}) }
 
-// WriteDocument is the order to write the VM's document over the one that the operator has read.
+// WriteDocument is the command to write the VM's document over the one that the operator has read.
 func (w *World) WriteDocument(vm model.VMID) {
 	w.At(w.now, func() {
 		before := w.Wisest().Document(model.DocumentKey{VM: vm})

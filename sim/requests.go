@@ -16,17 +16,17 @@ import (
 // maxPiece is the most sectors that the engine hears of at once. A guest asks for up to 16, so large requests have three pieces.
 const maxPiece = 6
 
-// request is what a life of the daemon has of a call. It outlives a guest that crashes: until the daemon hears of that it
+// request is what an incarnation of the daemon has of a call. It outlives a guest that crashes: until the daemon hears of that it
 // completes the guest's writes, and they belong to the VM's disk as any other.
 type request struct {
 	call *call
 	data *attachment // of a write, or what has been read so far
 }
 
-// askAll gives this life of the daemon the calls that it does not have yet.
+// askAll gives this incarnation of the daemon the calls that it does not have yet.
 func (p *place) askAll() {
 	if p.m.node == nil {
-		return // the next life gets them
+		return // the next incarnation gets them
 	}
 	for _, c := range p.inst.calls {
 		if c.asked {

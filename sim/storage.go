@@ -322,7 +322,7 @@ func (p *place) opened(id uint64) model.Event {
 	if p.liar || p.made > p.wanted || p.health.FailWrites < 0 || p.health.FailReads < 0 || p.health.Full || !p.land() {
 		ev.Flags |= model.FlagError
 	} else {
-		if len(p.held) == 0 { // else they are of this life, which applies or discards them
+		if len(p.held) == 0 { // else they are of this incarnation, which applies or discards them
 			p.replay()
 		}
 		p.replayRecovery()

@@ -22,7 +22,7 @@ const (
 type stream struct {
 	incarnation uint64 // of this stream; 0: there is none
 	to          model.NodeID
-	partner     uint64 // life of the daemon there: the next one has nothing of it
+	partner     uint64 // incarnation of the daemon there: the next one has nothing of it
 	link        model.Link
 	session     uint64
 	epoch       model.Epoch  // the checkpoint that it belongs to; 0: the first copy

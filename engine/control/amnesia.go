@@ -97,7 +97,7 @@ func (l *Log) forget(known model.Position) {
 }
 
 // WentBack reports whether this member has found out, since the last Drain, that its disk lost the end of the log. No
-// later life can find that out again. So whatever follows from it must be stored with SetNote before the next Drain.
+// later incarnation can find that out again. So whatever follows from it must be stored with SetNote before the next Drain.
 func (l *Log) WentBack() bool { return l.wentBack }
 
 // Recovered reports whether this member takes part in the log, and has applied everything that it ever forgot or that
@@ -129,7 +129,7 @@ func (l *Log) PeerAmnesia(now model.Time, node model.NodeID) {
 // history skipped from the same term too, the two meet once in so many times.
 const leastSkippedTerms = 128
 
-// SetIncarnation gives the number of this life, for a caller that did not know it in New. A life after a restore then skips other terms.
+// SetIncarnation gives the number of this incarnation, for a caller that did not know it in New. An incarnation after a restore then skips other terms.
 func (l *Log) SetIncarnation(incarnation uint64) { l.cfg.Incarnation = incarnation }
 
 // skipTerms moves an election that this member has just begun to a later term, if it was away and a voter still is. That voter may have

@@ -21,7 +21,7 @@
 // continue from them. Each record moves the store from one consistent state to the next, so no two records must survive
 // together.
 //
-// A life begins with Fold, New, SetSnapshot, and a Wake with the current instant. From then on NextWake says when the
+// An incarnation begins with Fold, New, SetSnapshot, and a Wake with the current instant. From then on NextWake says when the
 // next Wake is due.
 //
 // apply sees the proposals of the log in order, each with its index. Indexes rise with gaps. After a restart apply sees
@@ -44,14 +44,14 @@
 //   - Raft permits a leader to send entries before they are durable here. This package does not: members assume that
 //     the sender of an entry has it, and would take a leader that crashed for one that forgot.
 //   - What apply asks for relies on the record that calls the entry committed, not only on the record that holds the
-//     entry. The next life needs that knowledge. A member that does not know that it took a VM over might acknowledge
+//     entry. The next incarnation needs that knowledge. A member that does not know that it took a VM over might acknowledge
 //     checkpoints of the old primary.
 //   - A proposal binds nobody, nor does a pre-vote or its answer. They rely on no record here. The node has them wait
 //     for the newest decision that it applied, because a proposal may assume that earlier decisions were carried out.
 //   - Position is what Persisted has confirmed, so a heartbeat waits for nothing either.
 //
 // A record that only raises the commit need not be durable before something relies on it. If a crash takes it, the next
-// life applies those entries when a leader says again that they are committed.
+// incarnation applies those entries when a leader says again that they are committed.
 //
 // A guest never waits for the system disk unless the log is deciding something about it, and a failover writes up to four records in
 // sequence. Slow syncs therefore delay decisions, but violate no rule.
@@ -120,7 +120,7 @@
 //     Those who follow the other log's leader start over as after an override, but first let it learn what they remember.
 //   - The sender of a vote or acknowledgement may forget it while it is on its way. So a node drops messages from
 //     earlier lives of a member, once it has heard a later one. It compares model.Message.Incarnation, and for a
-//     message that was passed on model.Message.ID, the author's life.
+//     message that was passed on model.Message.ID, the author's incarnation.
 //   - An answer to Confirm must be younger than this member's start.
 //
 // A leader's heartbeat may count on entries that are not here, or on an acknowledgement of which this member knows

@@ -54,7 +54,7 @@ type Log struct {
 	contradictedIn uint64
 	contradictedAt model.Time
 
-	bornIn, ackedIn     uint64 // the terms that this life began in, and in which it acknowledged entries last
+	bornIn, ackedIn     uint64 // the terms that this incarnation began in, and in which it acknowledged entries last
 	probation           bool
 	wasAway             bool                    // it has started or lost its quorum since it last had a leader; see skipTerms
 	needState, needBase bool                    // something is to be persisted

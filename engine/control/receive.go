@@ -12,7 +12,7 @@ import (
 	"holdfast/engine/model"
 )
 
-// Receive takes the data of a MsgControl that arrived from the given life of the member from. Data
+// Receive takes the data of a MsgControl that arrived from the given incarnation of the member from. Data
 // is not kept. Errors wrap ErrMessage; a message that is merely late, repeated
 // or not to be answered now is no error.
 func (l *Log) Receive(now model.Time, from model.NodeID, incarnation uint64, data []byte) error {
@@ -109,7 +109,7 @@ func (l *Log) admit(m *pb.Message) bool {
 }
 
 // forgotAck reports whether a leader's heartbeat relies on an acknowledgement that this member does not know of. A
-// leader tells of a commit only those who acknowledged something to it. And no earlier life acknowledged anything in a
+// leader tells of a commit only those who acknowledged something to it. And no earlier incarnation acknowledged anything in a
 // higher term than it knew.
 func (l *Log) forgotAck(m *pb.Message) bool {
 	return m.GetCommit() > 0 && m.GetTerm() > l.bornIn && m.GetTerm() != l.ackedIn

@@ -105,7 +105,7 @@ func (l *Log) Wake(now model.Time) {
 		l.node.Tick()
 		return
 	}
-	if l.campaignAt == 0 && l.Voters() != model.Nodes(l.cfg.ID) { // the first call of this life
+	if l.campaignAt == 0 && l.Voters() != model.Nodes(l.cfg.ID) { // the first call of this incarnation
 		l.campaignAt = now.Add(l.jitter(l.pace()))
 		return
 	}

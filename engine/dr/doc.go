@@ -88,7 +88,7 @@
 // voters replace it as leader if they are a majority without it. Decisions therefore take no trip to C while both homes are up. In a
 // pool of three, a failover needs C's vote: one round trip, and two more if the lost host was the leader.
 //
-// A recovery copy can be added and removed at any time. If the VM is exposed, the order waits up to 2 s for it to be protected, and
+// A recovery copy can be added and removed at any time. If the VM is exposed, the command waits up to 2 s for it to be protected, and
 // then goes ahead. Adding it again on C changes only the RPO.
 //
 // # Starting from the copy

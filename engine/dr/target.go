@@ -46,7 +46,7 @@ type Target struct {
 // NewTarget returns the target of an opened recovery copy. The copy is the point of a history (0 and 0: of none), made
 // by a source in generation gen. The target follows no older generation, whatever this host knows of the log.
 //
-// life is the number of this opening of the copy. Each opening needs another one, also within one life of the node. By
+// incarnation is the number of this opening of the copy. Each opening needs another one, also within one incarnation of the node. By
 // it the source learns that the copy lost what was shipped and not yet durable (D4).
 func NewTarget(now model.Time, vm model.VMID, cfg Config, incarnation uint64, history, gen model.Gen, point model.Epoch) *Target {
 	return &Target{vm: vm, cfg: cfg, incarnation: incarnation, history: history, gen: gen, maker: gen, point: point, pointAt: now}

@@ -127,7 +127,7 @@ func (w *world) open() {
 	}
 }
 
-// openTarget begins a life of the target.
+// openTarget begins an incarnation of the target.
 func (w *world) openTarget() {
 	w.recover()
 	w.incarnations++

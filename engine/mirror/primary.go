@@ -58,7 +58,7 @@ type Primary struct {
 // this node.
 func NewPrimary(vm model.VMID, cfg Config, self, partner model.NodeID, gen model.Gen, inSync model.NodeSet, marked model.Bitmap, token uint64) *Primary {
 	p := &Primary{vm: vm, cfg: cfg, partner: partner, gen: gen, wakeAt: model.Never}
-	p.disks.change(0) // by another life of the guest
+	p.disks.change(0) // by another incarnation of the guest
 	p.ops.token = token
 	p.marked = newExtentSet(cfg.Extents)
 	p.recorded = model.NewBitmap(cfg.Extents)

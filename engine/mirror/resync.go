@@ -159,7 +159,7 @@ func (p *Primary) Synced() (copyIsLocal, ok bool) {
 }
 
 // Open begins a session with the replica, to bring it up to date. If the replica is itself in sync, the session only
-// goes on with it after contact was lost. session must be new. life is the life of the replica's node that is meant,
+// goes on with it after contact was lost. session must be new. incarnation is the incarnation of the replica's node that is meant,
 // and no other.
 func (p *Primary) Open(now model.Time, session, incarnation uint64, out *model.Effects) {
 	p.session, p.incarnation, p.connected, p.refused, p.openedAt = session, incarnation, false, false, now

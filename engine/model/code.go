@@ -1,6 +1,6 @@
 package model
 
-// Code says why an order is refused, or waits. Its word is for scripts and never changes; the words beside it are for people.
+// Code says why a command is refused, or waits. Its word is for scripts and never changes; the words beside it are for people.
 type Code uint8
 
 // The codes.
@@ -9,7 +9,7 @@ const (
 	CodeNone Code = iota
 	// CodeNoQuorum: the pool cannot decide.
 	CodeNoQuorum
-	// CodeOutcomeUnknown: the order may have been carried out; look at what it is about.
+	// CodeOutcomeUnknown: the command may have been carried out; look at what it is about.
 	CodeOutcomeUnknown
 	// CodeOldMember: a member runs a version that does not know this yet.
 	CodeOldMember
@@ -20,11 +20,11 @@ const (
 	CodeUnknownMember
 	// CodeExists: there is one already.
 	CodeExists
-	// CodeChanged: it is not as the giver of the order saw it.
+	// CodeChanged: it is not as the giver of the command saw it.
 	CodeChanged
 	// CodeNoAnswer: the host that has to do it does not answer.
 	CodeNoAnswer
-	// CodeNotHere: the VM is just changing its place, or does not run; or there is no copy where the order says.
+	// CodeNotHere: the VM is just changing its place, or does not run; or there is no copy where the command says.
 	CodeNotHere
 	// CodeOtherHomeNotReady: the VM's other home has not all of it, does not answer, or cannot run it.
 	CodeOtherHomeNotReady
@@ -47,9 +47,9 @@ const (
 	CodeRecoveryCopy
 	// CodeSharedStorage: the VM's disk is shared storage, or is not.
 	CodeSharedStorage
-	// CodeBusy: another order about the VM is under way.
+	// CodeBusy: another command about the VM is under way.
 	CodeBusy
-	// CodeReplaced: a later order takes its place.
+	// CodeReplaced: a later command takes its place.
 	CodeReplaced
 	// CodeTooLarge: there is no room for it among the documents, or the pool has as many members as it can.
 	CodeTooLarge

@@ -5,7 +5,7 @@ import "time"
 // CommandKind is what an operator can ask for.
 type CommandKind uint8
 
-// The operator's orders. Any member takes any of them, but for CommandDeclareDead: what only a certain host can do is passed on to it.
+// The operator's commands. Any member takes any of them, but for CommandDeclareDead: what only a certain host can do is passed on to it.
 const (
 	// CommandCreate puts VM under protection: Level, Node (first primary), Homes. Without Homes they are chosen
 	// by the policies, Node too if it is NoNode. Data, if there is some, becomes the VM's document Number in the same step.
@@ -65,7 +65,7 @@ const (
 	CommandGrow
 	// CommandDiscardCopy gives up Node's copy of VM, which was kept because it has diverged. It is overwritten by a full resync.
 	CommandDiscardCopy
-	// CommandDocuments writes several documents in one step, all or none. pool.Together makes it from orders of kind CommandDocument.
+	// CommandDocuments writes several documents in one step, all or none. pool.Together makes it from commands of kind CommandDocument.
 	CommandDocuments
 )
 
@@ -73,7 +73,7 @@ const (
 type Move uint8
 
 const (
-	// MoveDefault is MoveLive for a guest that can move so when the order is given, and else MoveShutdown. See EventMovable.
+	// MoveDefault is MoveLive for a guest that can move so when the command is given, and else MoveShutdown. See EventMovable.
 	MoveDefault Move = iota
 	// MoveLive copies the guest's memory while it runs, and continues it on the other home.
 	MoveLive
@@ -85,17 +85,17 @@ var moveNames = [...]string{MoveDefault: "default", MoveLive: "live", MoveShutdo
 
 func (m Move) String() string { return name(moveNames[:], int(m)) }
 
-// Command is an operator's request to the pool, given to any member. Each order that a member takes gets one final answer there while the
+// Command is an operator's request to the pool, given to any member. Each command that a member takes gets one final answer there while the
 // member's daemon lives: NoticeDone or NoticeRefused.
 type Command struct {
 	Kind CommandKind
 	// ID is the giver's own number of the order, which every notice about it repeats. 0: nobody waits for it, and only
 	// a refusal is said.
 	ID uint64
-	// Within is for how long the order may wait for what it needs: a majority, a host that answers, a copy that is complete. Then it
+	// Within is for how long the command may wait for what it needs: a majority, a host that answers, a copy that is complete. Then it
 	// is refused. Whole milliseconds; 0: CommandPatience.
 	Within time.Duration
-	// Expect is the generation in which the giver has seen the VM. The order is refused if the VM has changed since. 0:
+	// Expect is the generation in which the giver has seen the VM. The command is refused if the VM has changed since. 0:
 	// whatever it is.
 	Expect Gen
 
@@ -124,7 +124,7 @@ type Command struct {
 	// CommandAddRecovery: a recovery copy on another host moves to Node, or with Homes, it stays on Node and these become the former homes
 	// of a VM that has failed over.
 	Retain, Dismiss bool
-	// Move, with CommandMigrate and CommandHandOver: the order is refused if the VM cannot move in that way. Within is the time until the move
+	// Move, with CommandMigrate and CommandHandOver: the command is refused if the VM cannot move in that way. Within is the time until the move
 	// begins: the copy of the guest's memory, or its shutdown, then runs to its end.
 	Move Move
 	// Target is the recovery point target: 1 ms to 24 h, in whole milliseconds.
@@ -135,10 +135,10 @@ type Command struct {
 	Data     string
 }
 
-// CommandPatience is for how long an order waits that does not say it.
+// CommandPatience is for how long a command waits that does not say it.
 const CommandPatience = 10 * time.Second
 
-// Patience returns for how long the order may wait.
+// Patience returns for how long the command may wait.
 func (o *Command) Patience() time.Duration {
 	if o.Within > 0 {
 		return o.Within

@@ -95,7 +95,7 @@ const (
 	EventNIC
 	// EventLeaving: this machine is about to be switched off (FlagOn), or stays after all. Others need not wait until it is silent.
 	EventLeaving
-	// EventOperator: Command is an operator's order.
+	// EventOperator: Command is an operator's command.
 	EventOperator
 
 	// EventDestroyed: the EffectDestroy of VM with ID is done.

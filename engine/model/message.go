@@ -8,7 +8,7 @@ type MessageKind uint8
 const (
 	// MsgHeartbeat says that the sender lives, and what it knows:
 	//
-	//   - Seq: its number in the sender's life, the same on all links (0: it has none).
+	//   - Seq: its number in the sender's incarnation, the same on all links (0: it has none).
 	//   - Count: heartbeat intervals until the sender's next one.
 	//   - Gen: the length of such an interval in microseconds, after an EventHeartbeatInterval (0: as configured).
 	//   - Links: on which links the sender hears the receiver. Epoch: on which of them it hears the receiver badly or late.
@@ -17,11 +17,11 @@ const (
 	//   - Position: the sender's durable control log position.
 	//   - Subject and SubjectPosition: what the sender knows of another member's position. If the receiver asked, it is
 	//     the receiver's own. EarlierIndex: a higher index that the subject had before the era of that position, or 0.
-	//   - ID: the receiver's newest life that the sender knows.
+	//   - ID: the receiver's newest incarnation that the sender knows.
 	//   - Data: the mirrored VMs of both whose effects wait for the sender's system disk, as varints. Earlier releases ignore it.
 	MsgHeartbeat MessageKind = iota + 1
 	// MsgControl carries a control log message in Data. Of one that the sender only passes on, Subject is the
-	// author and ID the number of the author's life.
+	// author and ID the number of the author's incarnation.
 	MsgControl
 	// MsgReport tells the other home what the sender really holds of a VM:
 	// VM, Gen (of the instance), Epoch (of the checkpoint held), Flags. FlagLost: the sender's copy has diverged.
@@ -38,7 +38,7 @@ const (
 	// FlagOn, which the sender's runner sets, asks for tickets: see runner.Tickets. Earlier releases ignore it.
 	MsgBarrier
 	// MsgAck acknowledges a checkpoint or barrier, and with it all before: VM, Gen, Epoch. Count grants a lease.
-	// FlagOn lets the sender's runner add tickets in Data, in place of the VM's earlier ones. They must not outlast the runner's life.
+	// FlagOn lets the sender's runner add tickets in Data, in place of the VM's earlier ones. They must not outlast the runner's incarnation.
 	MsgAck
 	// MsgRefuse says that a checkpoint, barrier or mirror message was not and will
 	// not be accepted: VM, Gen (the newest the sender knows), Epoch, Session.
@@ -62,7 +62,7 @@ const (
 	// writes stay), Data (extent bitmap).
 	MsgStable
 
-	// MsgResync opens a mirror session: VM, Gen, Session, and ID, the life of the node that is to follow it; 0: not said. MsgIntent answers it with
+	// MsgResync opens a mirror session: VM, Gen, Session, and ID, the incarnation of the node that is to follow it; 0: not said. MsgIntent answers it with
 	// what the target may have written since the copies were last equal: VM,
 	// Session, Data (extent bitmap), FlagError if the copy is unusable. Count is 1 if the sender takes a MsgCopy with Parts.
 	MsgResync
@@ -77,7 +77,7 @@ const (
 	MsgForward
 
 	// MsgShipOpen asks a recovery copy to follow a stream: VM, Gen, Session (the stream), Epoch (history).
-	// MsgShipState answers it: VM, Session, ID (the life of the copy's host), Gen (history of the copy, 0: none), Epoch
+	// MsgShipState answers it: VM, Session, ID (the incarnation of the copy's host), Gen (history of the copy, 0: none), Epoch
 	// (its newest point), Seq (received so far), FlagError if the copy is unusable.
 	MsgShipOpen
 	MsgShipState
@@ -87,19 +87,19 @@ const (
 	MsgShipExtent
 	// MsgShipPoint says that the copy is consistent once it has everything up to Seq: VM, Session, Epoch (point), Seq.
 	MsgShipPoint
-	// MsgShipAck: VM, Session, ID (life), Seq (everything up to it was received), Epoch (newest point that is durable).
+	// MsgShipAck: VM, Session, ID (incarnation), Seq (everything up to it was received), Epoch (newest point that is durable).
 	// It may pass on the Data of an EventScrub.
 	MsgShipAck
 	// MsgChanged lets the other home take extents out of its change record: VM, Session (of the mirror), Seq
 	// (last write sent; extents of later ones stay), Data (extent bitmap).
 	MsgChanged
 
-	// MsgCommand passes an operator's order on to the host that can carry it out, until MsgAnswer comes. ID is the
-	// sender's number of it, and Seq the receiver's life that it is for. Session is how many milliseconds are left for
-	// it. The order is in Count (CommandKind), VM, Subject (Node), Hears (Homes), Epoch (Level) and Gen (Expect).
+	// MsgCommand passes an operator's command on to the host that can carry it out, until MsgAnswer comes. ID is the
+	// sender's number of it, and Seq the receiver's incarnation that it is for. Session is how many milliseconds are left for
+	// it. The command is in Count (CommandKind), VM, Subject (Node), Hears (Homes), Epoch (Level) and Gen (Expect).
 	// Links is its Move.
 	MsgCommand
-	// MsgAnswer says what became of it: ID, Seq (the receiver's life that had asked), Count (Code; 0: it is carried out), Data (the reason
+	// MsgAnswer says what became of it: ID, Seq (the receiver's incarnation that had asked), Count (Code; 0: it is carried out), Data (the reason
 	// in words). FlagOn: it is a move that has begun, and the outcome follows.
 	MsgAnswer
 
@@ -173,7 +173,7 @@ const (
 // Has reports whether all of want are set.
 func (f Flags) Has(want Flags) bool { return f&want == want }
 
-// Position is a durable place in the control log. The order is by Term, then
+// Position is a durable place in the control log. The command is by Term, then
 // Index: a member that is seen at a smaller position than before has lost a part
 // of its disk.
 type Position struct {
@@ -232,7 +232,7 @@ type Message struct {
 	Flags       Flags
 	VM          VMID
 	Count       uint32
-	Incarnation uint64 // the number of the sender's life
+	Incarnation uint64 // the number of the sender's incarnation
 	Hears       NodeSet
 	Gen         Gen
 	Epoch       Epoch

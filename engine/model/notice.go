@@ -59,7 +59,7 @@ const (
 	NoticeUnreadableLog
 	// NoticeOverride: an operator overrode the rules on Node, or Node learnt that others were told to go on without it.
 	NoticeOverride
-	// NoticeRefused: an order or proposal was refused; Detail says why, and Code for scripts. An order that was refused has changed nothing and is never
+	// NoticeRefused: a command or proposal was refused; Detail says why, and Code for scripts. A command that was refused has changed nothing and is never
 	// carried out later, but for CodeOutcomeUnknown.
 	NoticeRefused
 	// NoticeNoQuorum: the pool cannot decide; Detail says what an operator can do.
@@ -99,7 +99,7 @@ const (
 	// NoticeTested: a test fail-over of VM on Node from the point Epoch served. NoticeTestFailed: it did not.
 	NoticeTested
 	NoticeTestFailed
-	// NoticeDone: the order was carried out, or what it asks for was so already. NoticeWaits: it is not decided although its time is over,
+	// NoticeDone: the command was carried out, or what it asks for was so already. NoticeWaits: it is not decided although its time is over,
 	// and may still be carried out; Detail says why. NoticeDone or NoticeRefused follows.
 	NoticeDone
 	NoticeWaits
@@ -176,7 +176,7 @@ type Notice struct {
 	Gen     Gen
 	Epoch   Epoch
 	Detail  string
-	Command uint64 // the ID of the order that it is about; 0: none
+	Command uint64 // the ID of the command that it is about; 0: none
 	Code    Code   // why it was refused, or waits
 	Number  uint16 // of the document
 }

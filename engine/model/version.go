@@ -10,7 +10,7 @@ const (
 	// the decisions of which pool.Change.Format says 2.
 	Protocol2 uint8 = 2
 
-	// Protocol3 adds documents, numbers for all orders, and orders that one member passes on to another. It adds VMs
+	// Protocol3 adds documents, numbers for all commands, and orders that one member passes on to another. It adds VMs
 	// that are switched off, and numbers of VMs that are used again. Witnesses can come and go.
 	Protocol3 uint8 = 3
 

@@ -12,8 +12,8 @@ import (
 // ErrOrder is the cause of the panic in Apply when index does not rise.
 var ErrOrder = errors.New("pool: commands applied out of order")
 
-// Apply performs the command at place index of the control log. Places rise, with gaps; to
-// apply one again is a programming error and panics. A refused command leaves
+// Apply performs the change at place index of the control log. Places rise, with gaps; to
+// apply one again is a programming error and panics. A refused change leaves
 // everything but Applied and Decided as it was.
 func (s *State) Apply(index uint64, change Change) Result {
 	if index <= s.applied {
@@ -31,8 +31,8 @@ func (s *State) Apply(index uint64, change Change) Result {
 }
 
 // Check returns what Apply would answer to cmd now, without applying it. That is the VM's next configuration, or why
-// cmd is refused. Commands that are not for a VM give a zero configuration. Check ignores the number of an order: Apply
-// may refuse an order because it was decided before.
+// cmd is refused. Changes that are not for a VM give a zero configuration. Check ignores the number of a command: Apply
+// may refuse a command because it was decided before.
 func (s *State) Check(change Change) (Config, error) {
 	if change.Exclusive || change.rehomesShared() {
 		if err := s.CheckResources(&change); err != nil {

@@ -9,17 +9,17 @@ import (
 	"holdfast/engine/model"
 )
 
-// ErrChange is wrapped by Decode when data is not a command. The text says
+// ErrChange is wrapped by Decode when data is not a change. The text says
 // where it departs from the format.
 var ErrChange = errors.New("pool: invalid command")
 
-// Kind is what a command does.
+// Kind is what a change does.
 type Kind uint8
 
-// The commands. The comment names the fields that each one uses besides By and Incarnation.
+// The changes. The comment names the fields that each one uses besides By and Incarnation.
 //
 // Commands of which ForVM holds change a VM and use VM. All of them but KindCreate use Expect as well, for the
-// generation, and so does KindForget. Commands of which Numbered holds may have their number there.
+// generation, and so does KindForget. Changes of which Numbered holds may have their number there.
 const (
 	// KindCreate: Level, Homes, Node (the first primary, with the only copy), Shared, Disk.
 	KindCreate Kind = iota + 1
@@ -50,7 +50,7 @@ const (
 	// KindJoin: Node becomes a host of the pool; one that is leaving stays.
 	KindJoin
 	// KindLeave: Node is to give up its copies. It is a host until it is the home of no VM. KeepCopy: and until it is dismissed,
-	// by the same command with Override.
+	// by the same change with Override.
 	KindLeave
 	// KindLevel: Level, the protection that the VM has from now on. Unless both levels keep disks only, the primary goes on
 	// with the only copy until its redundancy is complete at the new one. KeepCopy: on the way to ft the secondary stays (Config.DiskOnly).
@@ -62,7 +62,7 @@ const (
 	KindRetire
 	// KindClear: the part is in service again and its faults are forgotten; without a Component, every part.
 	KindClear
-	// KindPolicy: Policy, about the host Node or VM, as its kind says. The command's encoding is longer by its fields.
+	// KindPolicy: Policy, about the host Node or VM, as its kind says. The change's encoding is longer by its fields.
 	KindPolicy
 	// KindClaim: Node, the proposer and the other home of a VM on shared storage, takes it from a primary that
 	// is gone. From here on no renewal of the old primary's lease counts for the VM; Node starts it when
@@ -106,17 +106,17 @@ const (
 	numKinds
 )
 
-// ForVM reports whether commands of this kind change the configuration of a VM.
+// ForVM reports whether changes of this kind change the configuration of a VM.
 func (k Kind) ForVM() bool {
 	return k >= KindCreate && k <= KindBump || k == KindRehome || k == KindLevel || k == KindClaim || k == KindRelease || k.Recovery() ||
 		k == KindOff || k == KindOn || k == KindGrow
 }
 
-// launches reports whether commands of this kind give a host the right to run the VM.
+// launches reports whether changes of this kind give a host the right to run the VM.
 func (k Kind) launches() bool { return k == KindStart || k == KindPromote }
 
 // Format returns the version of the format that first had this kind. A member that speaks an older
-// protocol cannot read such a command.
+// protocol cannot read such a change.
 func (k Kind) Format() uint8 {
 	switch {
 	case k >= KindDocuments:
@@ -131,7 +131,7 @@ func (k Kind) Format() uint8 {
 	return model.Protocol1
 }
 
-// documents reports whether commands of this kind have the fields of a document in a format.
+// documents reports whether changes of this kind have the fields of a document in a format.
 func (k Kind) documents(format uint8) bool {
 	return k == KindDocument || k == KindDocuments || k == KindCreate || k == KindGrow || k == KindOn && format >= model.Protocol8
 }
@@ -160,7 +160,7 @@ func (k Kind) String() string {
 type Change struct {
 	Kind        Kind
 	VM          model.VMID
-	Expect      model.Gen // the generation that it changes (ForVM), the order's number or 0 (Numbered), or what its kind says
+	Expect      model.Gen // the generation that it changes (ForVM), the command's number or 0 (Numbered), or what its kind says
 	By          model.NodeID
 	Incarnation uint64 // the proposer's number of starts
 	Node        model.NodeID
@@ -179,10 +179,10 @@ type Change struct {
 	Disk        model.Space // of KindCreate, KindGrow and KindOn only
 	KeepCopy    bool        // of KindStart, KindLevel, KindAttach, KindLeave and KindAddRecovery only
 	Relaxed     bool        // of KindStart, KindPromote, KindLeave, KindRehome, KindAddRecovery and KindRemoveRecovery only; see State.NeedsRelaxed
-	Exclusive   bool        // of commands that write documents only: it is refused if State.CheckResources fails
+	Exclusive   bool        // of changes that write documents only: it is refused if State.CheckResources fails
 }
 
-// Format returns the version of the format that first had such a command. For most commands that is the version of
+// Format returns the version of the format that first had such a change. For most changes that is the version of
 // their kind. Shared storage and a new era need the second version. A number of its own and a document need the third,
 // and a disk with a size of its own the fourth. One that grows needs the sixth, KeepCopy the seventh, KindOn
 // with a document or Relaxed the eighth, and KeepCopy with another kind than KindLevel or a Relaxed KindStart or KindPromote the ninth.
@@ -210,7 +210,7 @@ func (c Change) Format() uint8 {
 	return max(least, c.Kind.Format())
 }
 
-// Encode returns the command's only encoding. It begins with the version of the format that has such a command. Every
+// Encode returns the change's only encoding. It begins with the version of the format that has such a change. Every
 // field follows as a base-128 varint, in the order of the struct. Some fields are special:
 //
 //   - Override, Shared, KeepCopy, Relaxed and Exclusive are one number (1, 2, 4, 8 and 16).
@@ -257,7 +257,7 @@ func flag(b bool) uint64 {
 }
 
 // Decode is the inverse of Encode. It accepts nothing that Encode does not
-// produce from a command of a known kind. Errors wrap ErrChange.
+// produce from a change of a known kind. Errors wrap ErrChange.
 func Decode(data []byte) (Change, error) {
 	d := newDecoder(data)
 	c := Change{
@@ -298,7 +298,7 @@ func Decode(data []byte) (Change, error) {
 	return c, nil
 }
 
-// flags reads the number that holds a command's flags, of which some belong to certain kinds and formats.
+// flags reads the number that holds a change's flags, of which some belong to certain kinds and formats.
 func (d *decoder) flags(c *Change) {
 	limit := uint64(4)
 	switch {

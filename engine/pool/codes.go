@@ -27,7 +27,7 @@ var codes = []struct {
 	{ErrNoRoom, model.CodeTooLarge}, {ErrPoolSize, model.CodeTooLarge},
 }
 
-// CodeOf returns the code for the reason why a command is refused.
+// CodeOf returns the code for the reason why a change is refused.
 func CodeOf(err error) model.Code {
 	for i := range codes {
 		if errors.Is(err, codes[i].err) {

@@ -10,14 +10,14 @@ import (
 	"holdfast/engine/model"
 )
 
-// passed is the newest order of a member that the log decided: its number among those of one life of the member.
+// passed is the newest command of a member that the log decided: its number among those of one incarnation of the member.
 type passed struct {
 	by                  model.NodeID
 	incarnation, number uint64
 }
 
-// Numbered reports whether commands of this kind may have a number in Expect, which they need for nothing else. Each
-// life of a member counts its orders with it, from 1. The member proposes them in turn, each until it is decided. The
+// Numbered reports whether changes of this kind may have a number in Expect, which they need for nothing else. Each
+// incarnation of a member counts its commands with it, from 1. The member proposes them in turn, each until it is decided. The
 // log decides each number once, so a copy that was still on its way cannot undo what came after it.
 func (k Kind) Numbered() bool {
 	switch k {
@@ -27,7 +27,7 @@ func (k Kind) Numbered() bool {
 	return false
 }
 
-// CommandNumber returns the number of the order that the command is; 0: it has none.
+// CommandNumber returns the number of the command that the change is; 0: it has none.
 func (c *Change) CommandNumber() uint64 {
 	if c.Kind.Numbered() && c.Command == 0 {
 		return uint64(c.Expect)
@@ -35,13 +35,13 @@ func (c *Change) CommandNumber() uint64 {
 	return c.Command
 }
 
-// Void returns a command that takes the number of an order and is refused. If the log decides it first, the log never
+// Void returns a change that takes the number of a command and is refused. If the log decides it first, the log never
 // carries out the order. Every version can read it.
 func (c *Change) Void() Change {
 	return Change{Kind: KindMaintain, By: c.By, Incarnation: c.Incarnation, Expect: model.Gen(c.CommandNumber())}
 }
 
-// Decided reports whether the log decided an order that has a number, or a later one of its member. Then the log never
+// Decided reports whether the log decided a command that has a number, or a later one of its member. Then the log never
 // carries it out any more. The state knows that as long as the member belongs to the pool.
 func (s *State) Decided(change *Change) bool {
 	i, found := s.findPassed(change.By)
@@ -56,7 +56,7 @@ func (s *State) findPassed(by model.NodeID) (int, bool) {
 	return slices.BinarySearchFunc(s.commands, by, func(o passed, by model.NodeID) int { return cmp.Compare(o.by, by) })
 }
 
-// pass takes down that an order is decided, also one that is refused then. Who does not belong to the pool orders nothing.
+// pass takes down that a command is decided, also one that is refused then. Who does not belong to the pool orders nothing.
 func (s *State) pass(change *Change) error {
 	number := change.CommandNumber()
 	if number == 0 {
@@ -76,11 +76,11 @@ func (s *State) pass(change *Change) error {
 	return nil
 }
 
-// sectionCommands marks the section of the snapshot with the numbers of orders.
+// sectionCommands marks the section of the snapshot with the numbers of commands.
 const sectionCommands = 3
 
-// appendCommands appends the section of the snapshot with the numbers of orders, if there were any. It is a mark, how
-// many members gave orders, and each one with the life in which it gave the newest, and that one's number.
+// appendCommands appends the section of the snapshot with the numbers of commands, if there were any. It is a mark, how
+// many members gave commands, and each one with the incarnation in which it gave the newest, and that one's number.
 func appendCommands(b []byte, commands []passed) []byte {
 	if len(commands) == 0 {
 		return b

@@ -10,7 +10,7 @@ import (
 	"holdfast/engine/model"
 )
 
-// commandsHold checks that an order was refused as decided exactly if it was, or a later one of its member, and that it is now.
+// commandsHold checks that a command was refused as decided exactly if it was, or a later one of its member, and that it is now.
 func commandsHold(t *rapid.T, s *State, decided bool, change *Change, result Result) {
 	require.Equal(t, decided, errors.Is(result.Refused, ErrOvertaken))
 	if change.CommandNumber() != 0 {
@@ -18,8 +18,8 @@ func commandsHold(t *rapid.T, s *State, decided bool, change *Change, result Res
 	}
 }
 
-// An order that comes again, or after a later one of its member, is not carried out, whatever became of it the first
-// time. Members number theirs for themselves, and anew in each life.
+// A command that comes again, or after a later one of its member, is not carried out, whatever became of it the first
+// time. Members number theirs for themselves, and anew in each incarnation.
 func TestOrderOnce(t *testing.T) {
 	s := New(three)
 	index := uint64(0)
@@ -48,7 +48,7 @@ func TestOrderOnce(t *testing.T) {
 	require.False(t, s.Decided(&leave), "it has left")
 }
 
-// What the section with the orders cannot say.
+// What the section with the commands cannot say.
 func TestOrdersDecodeErrors(t *testing.T) {
 	s := New(three)
 	require.NoError(t, s.Apply(1, Change{Kind: KindMaintain, By: 1, Node: 2}).Refused)

@@ -55,13 +55,13 @@ type Config struct {
 	// Off: the VM is switched off and not to be started.
 	Off bool
 
-	Cause       Kind         // the command that made this configuration
+	Cause       Kind         // the change that made this configuration
 	By          model.NodeID // who proposed it
 	Incarnation uint64       // the proposer's number of starts when it did
 }
 
 // Validate reports whether c can be a VM's configuration. These are the
-// invariants that every command keeps. Errors wrap ErrInvalid.
+// invariants that every change keeps. Errors wrap ErrInvalid.
 func (c Config) Validate() error {
 	fail := func(format string, args ...any) error {
 		return fmt.Errorf("%w: VM %d, generation %v: %s", ErrInvalid, c.VM, c.Gen, fmt.Sprintf(format, args...))

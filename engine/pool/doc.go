@@ -4,7 +4,7 @@
 //
 //	proposer ── Command ──► control log ── committed, in order ──► State.Apply
 //
-// State changes in one way only: Apply, with a command and its place in the log. Apply is a pure function of both, so
+// State changes in one way only: Apply, with a change and its place in the log. Apply is a pure function of both, so
 // every member holds the same state at the same place. A member that comes back rebuilds it from a snapshot and the
 // commands after it.
 //
@@ -28,7 +28,7 @@
 // The copy that a home holds belongs to the generation in which it became a home (Config.HomeSince). What a dropped
 // home held is void for ever, also if it becomes a home again.
 //
-// Every arrow raises the VM's generation by exactly one, and names the generation it starts from (Command.Expect).
+// Every arrow raises the VM's generation by exactly one, and names the generation it starts from (Change.Expect).
 // Several proposals may start from one generation. The log orders one of them first, and that one wins. The others are
 // refused as stale, with no effect. This compare-and-swap is rule R2: the generation is the fencing token.
 //
@@ -52,14 +52,14 @@
 //
 // # Names and devices
 //
-// A VM's documents reserve its name and its devices, and the runner's Schema finds them there. Apply refuses an Exclusive command
-// that would give one of them to a second VM. Commands without that flag are applied as earlier releases apply them, so an old log
+// A VM's documents reserve its name and its devices, and the runner's Schema finds them there. Apply refuses an Exclusive change
+// that would give one of them to a second VM. Changes without that flag are applied as earlier releases apply them, so an old log
 // replays to the same state, and State.Duplicates lists what it has twice.
 //
 // # Orders
 //
-// What people order about the pool and its components names no generation. A member proposes such an order until it is
-// decided. Each order has a number of its member instead, and the log decides each number once (Kind.Numbered).
+// What people order about the pool and its components names no generation. A member proposes such a command until it is
+// decided. Each command has a number of its member instead, and the log decides each number once (Kind.Numbered).
 //
 // # Shared storage
 //

@@ -36,7 +36,7 @@ func (s *State) Document(key model.DocumentKey) model.Document {
 // Apply may.
 func (s *State) Documents() []model.Document { return s.documents }
 
-// DocumentKey returns the key of the document that the command writes.
+// DocumentKey returns the key of the document that the change writes.
 func (c *Change) DocumentKey() model.DocumentKey {
 	key := model.DocumentKey{Node: c.Node, VM: c.VM, Number: c.Number}
 	if c.Kind.ForVM() {
@@ -75,7 +75,7 @@ func (s *State) checkRoom(growth, documents int) error {
 	return nil
 }
 
-// maxData bounds a command's Data. KindDocuments has room for one document of the largest size and some small ones.
+// maxData bounds a change's Data. KindDocuments has room for one document of the largest size and some small ones.
 func (k Kind) maxData() int {
 	if k == KindDocuments {
 		return model.MaxDocument + 1<<10
@@ -83,7 +83,7 @@ func (k Kind) maxData() int {
 	return model.MaxDocument
 }
 
-// Together returns the order that carries out several of kind CommandDocument in one entry of the log, all or none. It needs
+// Together returns the command that carries out several of kind CommandDocument in one entry of the log, all or none. It needs
 // model.Protocol9. Its Data is that version, and then each write's member, VM, number, replaced revision, length and bytes.
 func Together(writes ...model.Command) model.Command {
 	b := []byte{model.Protocol9}
@@ -97,7 +97,7 @@ func Together(writes ...model.Command) model.Command {
 	return model.Command{Kind: model.CommandDocuments, Data: string(b)}
 }
 
-// Writes returns one command for each document that c writes or removes. Malformed Data of KindDocuments writes none.
+// Writes returns one change for each document that c writes or removes. Malformed Data of KindDocuments writes none.
 func (c *Change) Writes() (writes []Change) {
 	if c.Kind != KindDocuments {
 		if c.Kind == KindDocument || c.Data != "" {
@@ -137,7 +137,7 @@ func (s *State) checkTogether(change *Change) error {
 	return s.checkRoom(growth, len(writes))
 }
 
-// write writes the command's document, or removes it.
+// write writes the change's document, or removes it.
 func (s *State) write(change Change) {
 	key := change.DocumentKey()
 	i, found := s.findDocument(key)

@@ -2,7 +2,7 @@ package pool
 
 import "errors"
 
-// Why a command is refused. A refused command has no effect, but for the number of an order, which is used up (State.Decided).
+// Why a change is refused. A refused change has no effect, but for the number of a command, which is used up (State.Decided).
 var (
 	// ErrExists: a VM of that number is already protected.
 	ErrExists = errors.New("the VM exists already")

@@ -42,7 +42,7 @@ func (s *State) findPast(vm model.VMID) (int, bool) {
 	return slices.BinarySearchFunc(s.past, vm, func(p Past, vm model.VMID) int { return cmp.Compare(p.VM, vm) })
 }
 
-// checkRecords returns why a command that is not about a VM's configuration, or brings a document with it, must be refused.
+// checkRecords returns why a change that is not about a VM's configuration, or brings a document with it, must be refused.
 func (s *State) checkRecords(change Change) error {
 	err := error(nil)
 	switch cur := s.VM(change.VM); {

@@ -31,7 +31,7 @@ func rehome(cur Config, change Change) (Config, error) {
 }
 
 // relevel gives the VM another level. Levels restart and ha keep the same of a VM, so nothing else changes between
-// them. From either to ft the secondary stays with the disk that it has, if the command says so. For any other change, what the
+// them. From either to ft the secondary stays with the disk that it has, if the change says so. For any other change, what the
 // other home has was not kept for the new level. So the primary goes on alone until it has proved that the new redundancy is complete.
 func relevel(cur Config, change Change) (Config, error) {
 	switch {
@@ -64,7 +64,7 @@ func relevel(cur Config, change Change) (Config, error) {
 	return alone(cur, cur.Primary), nil
 }
 
-// CanKeepCopy reports whether a change to the level is one for which Command.KeepCopy makes a difference.
+// CanKeepCopy reports whether a change to the level is one for which Change.KeepCopy makes a difference.
 func (c Config) CanKeepCopy(level model.Level) bool {
 	return level == model.LevelFT && disksOnly(c.Level) && !c.Exposed()
 }

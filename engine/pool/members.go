@@ -53,7 +53,7 @@ func (m Members) mayRecover(c Config, change Change) error {
 }
 
 // CheckMembers returns the members that cmd makes of m in a pool with these VMs, or why it must be refused: one of the
-// errors at Check. It decides about the commands that are not for a VM. Those that are not about members leave m as it
+// errors at Check. It decides about the changes that are not for a VM. Those that are not about members leave m as it
 // is.
 func CheckMembers(m Members, vms []Config, change Change) (Members, error) {
 	next, err := membership(m, vms, change)

@@ -50,7 +50,7 @@ func (s *State) Troubled() bool {
 // Retired reports whether a part is out of service.
 func (s *State) Retired(p Part) bool { return len(s.parts) > 0 && s.Health(p).Retired }
 
-// Part returns the part that a command about parts is about.
+// Part returns the part that a change about parts is about.
 func (c *Change) Part() Part { return Part{Component: c.Component, Node: c.Node, VM: c.VM} }
 
 // checkPart returns why cmd cannot be about a part of the pool, or nil.
@@ -84,7 +84,7 @@ func (s *State) checkRetire(change Change) error {
 	return nil
 }
 
-// service applies a command about a part.
+// service applies a change about a part.
 func (s *State) service(change Change) {
 	p := change.Part()
 	if change.Kind == KindClear {

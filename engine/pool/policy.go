@@ -77,7 +77,7 @@ func (s *State) third(vm model.VMID, candidates model.NodeSet, named bool) (mode
 	return third, err
 }
 
-// admit returns why a VM must not get the homes or the level of next, which cmd makes. Only commands that choose them are
+// admit returns why a VM must not get the homes or the level of next, which cmd makes. Only changes that choose them are
 // asked: nothing keeps a VM from going on where its copy is.
 func (s *State) admit(change Change, next *Config) error {
 	if s.rules.Empty() || change.Kind == KindRehome && planted.On(planted.RehomeUnruled) {

@@ -10,7 +10,7 @@ import (
 	"holdfast/engine/policy"
 )
 
-// drawPolicy gives a command of KindPolicy something to state.
+// drawPolicy gives a change of KindPolicy something to state.
 func drawPolicy(t *rapid.T, c *Change) {
 	number := func(what string, limit int) int { return rapid.IntRange(0, limit).Draw(t, what) }
 	c.Policy = model.Policy{

@@ -28,7 +28,7 @@ func power(cur Config, change Change) (Config, error) {
 	return cur, nil
 }
 
-// whileOff reports whether the command can be about a VM that is off. An operator starts it. The host that ends its
+// whileOff reports whether the change can be about a VM that is off. An operator starts it. The host that ends its
 // guest keeps its copies right. Its disk grows, and its recovery copy comes and goes.
 func (c *Change) whileOff() bool {
 	switch c.Kind {

@@ -12,7 +12,7 @@ import (
 	"holdfast/engine/model"
 )
 
-// drawRecords draws what commands say that are not about a VM's configuration.
+// drawRecords draws what changes say that are not about a VM's configuration.
 func drawRecords(t *rapid.T, s *State, c *Change) {
 	if c.Kind != KindDocument && c.Kind != KindCreate {
 		return
@@ -29,7 +29,7 @@ func drawRecords(t *rapid.T, s *State, c *Change) {
 	}
 }
 
-// recordsHold demands that documents belong to somebody, and that only the command about a document changes it. Of a
+// recordsHold demands that documents belong to somebody, and that only the change about a document changes it. Of a
 // forgotten VM nothing must be left but its last generation, above which another one begins.
 func recordsHold(t *rapid.T, s *State, change *Change, before Config, ok bool) {
 	for _, d := range s.Documents() {
@@ -150,7 +150,7 @@ func TestWitnessComesAndGoes(t *testing.T) {
 	require.Equal(t, s.Members(), again.Members())
 }
 
-// TestFormatsBefore reads what earlier versions wrote: the commands say what they said, and the snapshot is what they make.
+// TestFormatsBefore reads what earlier versions wrote: the changes say what they said, and the snapshot is what they make.
 func TestFormatsBefore(t *testing.T) {
 	text, err := os.ReadFile("testdata/format2")
 	require.NoError(t, err)

@@ -9,17 +9,17 @@ import (
 	"holdfast/engine/model"
 )
 
-// Why a command about a recovery copy is refused.
+// Why a change about a recovery copy is refused.
 var (
 	// ErrRecovery: the VM has a recovery copy already, or none, or another one.
 	ErrRecovery = errors.New("the recovery copy is not the expected one")
-	// ErrExposed: the VM has no second host now; the order has to wait until it has.
+	// ErrExposed: the VM has no second host now; the command has to wait until it has.
 	ErrExposed = errors.New("the VM is not protected at present")
 	// ErrTarget: the recovery point target is 0.
 	ErrTarget = errors.New("the recovery point target must be positive")
-	// ErrKeepsHomes: a VM with a recovery copy, or that runs on one, keeps its homes, unless the command is Relaxed.
+	// ErrKeepsHomes: a VM with a recovery copy, or that runs on one, keeps its homes, unless the change is Relaxed.
 	ErrKeepsHomes = errors.New("a VM with a recovery copy keeps its homes; remove the recovery copy first")
-	// ErrMoved: the VM has got another home since it was created, or its number was used before, and the command is not Relaxed.
+	// ErrMoved: the VM has got another home since it was created, or its number was used before, and the change is not Relaxed.
 	ErrMoved = errors.New("a VM whose homes were changed, or whose number had another VM before, can have no recovery copy")
 	// ErrAway: the VM runs on its recovery copy.
 	ErrAway = errors.New("the VM runs on its recovery copy; return it to its homes first")
@@ -31,14 +31,14 @@ var (
 	ErrFormerHome = errors.New("a VM is to fail back to the host; fail back, or remove the recovery copy first")
 )
 
-// keeps reports whether a command leaves everything as it is that a launch depends on: then the proposer of the
+// keeps reports whether a change leaves everything as it is that a launch depends on: then the proposer of the
 // configuration stays the same, too.
 func (k Kind) keeps() bool { return k == KindAddRecovery || k == KindRemoveRecovery }
 
-// Recovery reports whether the command is about a recovery copy. Only operators ask for these.
+// Recovery reports whether the change is about a recovery copy. Only operators ask for these.
 func (k Kind) Recovery() bool { return k >= KindAddRecovery && k <= KindFailBack }
 
-// KeepsHomes reports whether only a Relaxed command can change the homes of c: it has a recovery copy, or runs on one.
+// KeepsHomes reports whether only a Relaxed change can change the homes of c: it has a recovery copy, or runs on one.
 func (c Config) KeepsHomes() bool { return c.Recovery != model.NoNode || !c.Former.Empty() }
 
 // Hosts returns the hosts that have anything of the VM to keep. Those are its homes, the former homes to which it

@@ -108,7 +108,7 @@ func TestCheckRecovery(t *testing.T) {
 	}
 }
 
-// Unless a command is Relaxed, hosts that keep something of a VM with a recovery copy stay. Such a VM gets its copy on a host that stays. What was
+// Unless a change is Relaxed, hosts that keep something of a VM with a recovery copy stay. Such a VM gets its copy on a host that stays. What was
 // decided about it can be stored, also when the copy is gone and only the record of its start is left.
 func TestRecoveryKeepsHosts(t *testing.T) {
 	s, index := New(Members{Hosts: model.Nodes(1, 2, 3, 4, 5)}), uint64(0)

@@ -7,10 +7,10 @@ import (
 )
 
 // Before format 8, a VM with a recovery copy kept its homes, and the copy came and went only while the VM had both. Members of
-// those releases still judge commands that way, and all members must come to the same result. So the earlier rules hold for
-// every command that such a member can read. Command.Relaxed asks for the present ones, and makes the command one of format 8.
+// those releases still judge changes that way, and all members must come to the same result. So the earlier rules hold for
+// every change that such a member can read. Change.Relaxed asks for the present ones, and makes the change one of format 8.
 
-// NeedsRelaxed reports whether the earlier rules would refuse a command that the present ones may allow.
+// NeedsRelaxed reports whether the earlier rules would refuse a change that the present ones may allow.
 func (s *State) NeedsRelaxed(change *Change) bool {
 	c := s.VM(change.VM)
 	switch change.Kind {
@@ -28,7 +28,7 @@ func (s *State) NeedsRelaxed(change *Change) bool {
 	return false
 }
 
-// relaxes reports whether commands of this kind can be Relaxed.
+// relaxes reports whether changes of this kind can be Relaxed.
 func (k Kind) relaxes() bool { return k == KindLeave || k == KindRehome || k.keeps() }
 
 // relaxed reports whether the earlier rules do not allow a configuration, so that a snapshot of it needs format 8.

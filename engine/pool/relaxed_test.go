@@ -10,7 +10,7 @@ import (
 	"holdfast/engine/policy"
 )
 
-// relaxedPool applies commands about VM 1 as a member would, and checks each against the rules before format 8.
+// relaxedPool applies changes about VM 1 as a member would, and checks each against the rules before format 8.
 type relaxedPool struct {
 	*State
 	t *testing.T
@@ -172,7 +172,7 @@ func TestRemoteHostIsNotChosen(t *testing.T) {
 	require.EqualValues(t, 4, second)
 }
 
-// TestStoredFormat8 opens a command and a snapshot as they were first written.
+// TestStoredFormat8 opens a change and a snapshot as they were first written.
 func TestStoredFormat8(t *testing.T) {
 	const command, snapshot = "081401090300040000000008f403000000", "087e00090101090228030528000503000107160103030000000001010008000201010107f4031204"
 	p := newRelaxedPool(t)

@@ -60,7 +60,7 @@ type Schema interface {
 }
 
 // SetSchema tells the state how to read documents. Without a schema, they reserve nothing. It is not replicated: all members must be
-// given the same one, before they apply a command.
+// given the same one, before they apply a change.
 func (s *State) SetSchema(schema Schema) { s.schema = schema }
 
 // Use says that a VM has a resource, and which of its documents reserves it.
@@ -91,7 +91,7 @@ func (s *State) usesOf(document model.Document, homes model.NodeSet) []Use {
 	return uses
 }
 
-// Acquired returns the resources that a command adds to the documents which it writes. A device that has only got a new name, or
+// Acquired returns the resources that a change adds to the documents which it writes. A device that has only got a new name, or
 // whose identity has become known, is not among them.
 func (s *State) Acquired(change *Change) []Use {
 	if change.Kind == KindCreate {
@@ -130,7 +130,7 @@ func (s *State) usesOfNewVM(create *Change) []Use {
 	return uses
 }
 
-// usesOnNewHome returns the devices that a VM on shared storage takes on the host that a command makes its home.
+// usesOnNewHome returns the devices that a VM on shared storage takes on the host that a change makes its home.
 func (s *State) usesOnNewHome(rehome *Change) []Use {
 	added := rehome.Homes &^ s.VM(rehome.VM).Homes
 	var uses []Use
@@ -142,8 +142,8 @@ func (s *State) usesOnNewHome(rehome *Change) []Use {
 	return slices.DeleteFunc(uses, func(use Use) bool { return (use.Hosts & added).Empty() })
 }
 
-// CheckResources returns an error that wraps ErrInUse if a command would give a VM a resource of another one. It looks only at what
-// the command acquires, so the VMs of an old log that already share a resource can still be changed and removed.
+// CheckResources returns an error that wraps ErrInUse if a change would give a VM a resource of another one. It looks only at what
+// the change acquires, so the VMs of an old log that already share a resource can still be changed and removed.
 func (s *State) CheckResources(change *Change) error {
 	acquired := s.Acquired(change)
 	if len(acquired) == 0 || planted.On(planted.DaemonSkipsDuplicateCheck) {
@@ -158,7 +158,7 @@ func (s *State) CheckResources(change *Change) error {
 		case taken:
 			return fmt.Errorf("the device %s is %w by VM %d", use.Name, ErrInUse, owner.VM)
 		}
-		uses = append(uses, use) // one command may write the documents of several VMs
+		uses = append(uses, use) // one change may write the documents of several VMs
 	}
 	return nil
 }
@@ -166,7 +166,7 @@ func (s *State) CheckResources(change *Change) error {
 // Duplicate is a resource that two VMs have. First is the use by the VM with the lower number.
 type Duplicate struct{ First, Second Use }
 
-// Duplicates returns what commands without Exclusive have given to two VMs.
+// Duplicates returns what changes without Exclusive have given to two VMs.
 func (s *State) Duplicates() []Duplicate {
 	var duplicates []Duplicate
 	uses := s.Uses()

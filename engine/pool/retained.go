@@ -27,10 +27,10 @@ func dismiss(m Members, vms []Config, host model.NodeID) (Members, error) {
 	return m, nil
 }
 
-// retains reports whether KeepCopy is about old copies in commands of this kind.
+// retains reports whether KeepCopy is about old copies in changes of this kind.
 func (k Kind) retains() bool { return k == KindLeave || k == KindAddRecovery }
 
-// Dismisses reports whether the command lets a retained host go.
+// Dismisses reports whether the change lets a retained host go.
 func (c *Change) Dismisses() bool { return c.Kind == KindLeave && c.KeepCopy && c.Override }
 
 // sectionRetained marks the section of the snapshot with the retained hosts.

@@ -11,7 +11,7 @@ import (
 func TestRetainedHost(t *testing.T) {
 	dismissal := Change{Kind: KindLeave, By: 2, Node: 2, KeepCopy: true, Override: true}
 	var s *State
-	// apply takes both the command and the state through their encodings.
+	// apply takes both the change and the state through their encodings.
 	apply := func(change Change) error {
 		decoded, err := Decode(change.Encode())
 		require.NoError(t, err)

@@ -74,7 +74,7 @@ func onShared(cur Config, change Change) (Config, error) {
 	}
 }
 
-// rehomesShared reports whether the command gives a VM on shared storage another home.
+// rehomesShared reports whether the change gives a VM on shared storage another home.
 func (c *Change) rehomesShared() bool { return c.Kind == KindRehome && c.Shared }
 
 // rehomeShared puts another host in the place of the home that stands by. The primary asks for it only while it runs the VM, so the

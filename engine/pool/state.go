@@ -31,14 +31,14 @@ type State struct {
 	schema    Schema // may be nil
 }
 
-// Result is what became of a command.
+// Result is what became of a change.
 type Result struct {
 	OK      bool
 	Refused error  // why not; wraps one of the errors at Check
-	Config  Config // of the command's VM afterwards; zero if there is none
+	Config  Config // of the change's VM afterwards; zero if there is none
 }
 
-// New returns the state before the first command. It is not replicated itself:
+// New returns the state before the first change. It is not replicated itself:
 // all members must be given the same members.
 func New(members Members) *State { return &State{members: members} }
 
@@ -55,7 +55,7 @@ func (s *State) Decode(snapshot []byte) (*State, error) {
 // Members returns the pool's members.
 func (s *State) Members() Members { return s.members }
 
-// Applied returns the place in the control log of the last command applied, 0 if none.
+// Applied returns the place in the control log of the last change applied, 0 if none.
 func (s *State) Applied() uint64 { return s.applied }
 
 // VM returns the configuration of vm; the zero Config, with Gen 0, if there is none.

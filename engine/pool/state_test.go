@@ -70,7 +70,7 @@ func drawChange(t *rapid.T, s *State) Change {
 		}
 	}
 	if c.Kind != KindAddRecovery {
-		c.TargetMS = 0 // no other command says it
+		c.TargetMS = 0 // no other change says it
 	}
 	c.Expect = s.VM(c.VM).Gen
 	if rapid.IntRange(0, 4).Draw(t, "stale") == 0 {

@@ -4,7 +4,7 @@ import (
 	"holdfast/engine/model"
 )
 
-// Why this host does not carry an operator's order out.
+// Why this host does not carry an operator's command out.
 var (
 	NotHere     = Obstacle{model.CodeNotHere, "this host has no copy of the VM"}
 	notRunning  = Obstacle{model.CodeNotHere, "the VM is not running; try again when it runs"}
@@ -12,7 +12,7 @@ var (
 	busy        = Obstacle{model.CodeBusy, "another operation on the VM is under way; wait until it is done"}
 )
 
-// HandleCommand begins to carry out an order that takes this host several steps, unless something is in the way.
+// HandleCommand begins to carry out a command that takes this host several steps, unless something is in the way.
 func (v *VM) HandleCommand(o *model.Command, until model.Time) Obstacle {
 	if in := v.Refuse(o); in != (Obstacle{}) {
 		return in
@@ -38,7 +38,7 @@ func (v *VM) HandleCommand(o *model.Command, until model.Time) Obstacle {
 	return Obstacle{}
 }
 
-// Refuse returns why this host cannot carry an order out.
+// Refuse returns why this host cannot carry a command out.
 func (v *VM) Refuse(o *model.Command) Obstacle {
 	switch {
 	case o.Kind == model.CommandFailOver || o.Kind == model.CommandFailBack || o.Kind == model.CommandTestFailOver:
@@ -90,7 +90,7 @@ func (v *VM) refuseHome(o *model.Command) Obstacle {
 	return Obstacle{}
 }
 
-// refuseRecovery returns why an order about a recovery copy cannot be carried out here.
+// refuseRecovery returns why a command about a recovery copy cannot be carried out here.
 func (v *VM) refuseRecovery(o *model.Command) Obstacle {
 	if v.cfg.Gen == 0 {
 		return NotHere

@@ -279,7 +279,7 @@ func (v *VM) Diverged() (hosts model.NodeSet) {
 	return hosts
 }
 
-// Discard gives up the diverged copy here, at an operator's order.
+// Discard gives up the diverged copy here, at an operator's command.
 func (v *VM) Discard() {
 	v.copyTrust.Trust, v.kept, v.keptOld = Unrelated, false, false
 	v.notify(model.NoticeDiscarded, v.Self).Gen = v.cfg.Gen

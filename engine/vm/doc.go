@@ -78,7 +78,7 @@
 //	destroys its guest ◄──────────resync, Attach──┤ g5: redundant
 //
 // If the attempt ends before checkpoint e, only the copy is cancelled. After that, P detaches S and resyncs it. Either way the guest
-// runs on, an order is refused, and an evacuation tries again at doubling intervals. If P's disk fails after checkpoint e, S takes over
+// runs on, a command is refused, and an evacuation tries again at doubling intervals. If P's disk fails after checkpoint e, S takes over
 // as at level ft. If P's copy is out of sync, see stop_and_copy.go.
 //
 // Any other guest is shut down first, also for a fail-back, and is destroyed only when its shutdown time is over. The target then boots it,

@@ -35,7 +35,7 @@ func (v *VM) reconcileElsewhere() {
 	v.proposal.settle()
 }
 
-// OutcomeUnknown is said of an order whose end nobody saw.
+// OutcomeUnknown is said of a command whose end nobody saw.
 var OutcomeUnknown = Obstacle{model.CodeOutcomeUnknown, "the outcome of the operation is unknown, because this host was away; check the status, and try again if necessary"}
 
 // noPoint is why nothing can be started from a recovery copy.
@@ -48,7 +48,7 @@ var primaryAlive = Obstacle{model.CodeRunning, "the host that runs the VM answer
 // failOver asks the log to start the VM from the recovery copy. The copy stands still from then on, so that what is
 // started is a point.
 //
-// The order is refused after all if the primary is heard again. So it is if the copy had to be opened again and is
+// The command is refused after all if the primary is heard again. So it is if the copy had to be opened again and is
 // none any more. But it is not refused while a proposal may still be decided.
 func (v *VM) failOver() {
 	r := &v.recovery
@@ -77,7 +77,7 @@ func (v *VM) failOver() {
 	}
 }
 
-// Undecided is why an order was not carried out that the log had to decide.
+// Undecided is why a command was not carried out that the log had to decide.
 var Undecided = Obstacle{model.CodeNoQuorum, "the pool did not decide it in time; try again"}
 
 // beginReturn ends the instance for a fail-back, once little is missing at the former homes; the last point is shipped without it.

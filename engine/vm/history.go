@@ -29,7 +29,7 @@ type history struct {
 type instanceHistory struct {
 	right    right
 	launched model.Gen // configuration for which a launch was ordered
-	forced   model.Gen // generation that an operator's order to start the VM here would make
+	forced   model.Gen // generation that an operator's command to start the VM here would make
 	failedIn model.Gen // generation in which a boot here failed: nothing has run since the decision for it
 	losesIn  model.Gen // generation out of which this home asks to boot without the memory that was promised
 	hungIn   model.Gen // generation in which it was said that the guest hangs
@@ -42,7 +42,7 @@ type storageHistory struct {
 	takenIn   bool      // the instance was running before the pool had the VM
 	claim     lease.Claim
 	said      model.Gen // generation of which it was said how the VM came here
-	passed    model.Gen // generation out of which this life asked to pass the VM on
+	passed    model.Gen // generation out of which this incarnation asked to pass the VM on
 }
 
 // newHistory returns the value for v.history when nothing is known of the log.

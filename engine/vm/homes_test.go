@@ -191,7 +191,7 @@ func TestRecordKeptWhileCopied(t *testing.T) {
 }
 
 // TestSessionsAreFollowedOnce: a copy that is opened again does not follow a session that one before it followed. A new
-// life does not follow one that was opened with an earlier life. What comes once more and late could not be told from
+// incarnation does not follow one that was opened with an earlier incarnation. What comes once more and late could not be told from
 // what is new.
 func TestSessionsAreFollowedOnce(t *testing.T) {
 	const incarnationID = 9
@@ -209,7 +209,7 @@ func TestSessionsAreFollowedOnce(t *testing.T) {
 	for name, c := range map[string]struct {
 		reopened             bool
 		session, incarnation uint64 // of the primary
-		ours                 uint64 // life of this node
+		ours                 uint64 // incarnation of this node
 		intent, refused      bool
 	}{
 		"repeated":                         {false, 5, 4, incarnationID, true, false},

@@ -6,7 +6,7 @@ import (
 	"holdfast/engine/pool"
 )
 
-// right is the right of this life of this node to launch the VM, which it won in the log.
+// right is the right of this incarnation of this node to launch the VM, which it won in the log.
 type right struct {
 	won   model.Gen // the configuration that gave it
 	in    model.Gen // the one in which it holds: that, or one that changed nothing of it; 0: there is none
@@ -42,7 +42,7 @@ func (i *instance) entitle(next *pool.Config) {
 	}
 }
 
-// bringUp launches the instance that this life of this node won in the log, or asks for one.
+// bringUp launches the instance that this incarnation of this node won in the log, or asks for one.
 func (v *VM) bringUp() {
 	i := &v.instance
 	switch {
@@ -77,7 +77,7 @@ func (i *instance) barred() bool {
 // launch runs the VM here under the present configuration, at most once: from the memory that this host holds, or from its disk.
 func (v *VM) launch() {
 	i, p := &v.instance, &v.pairing
-	v.disk.trust() // only an operator's order gets here with a copy that is not the truth
+	v.disk.trust() // only an operator's command gets here with a copy that is not the truth
 	if v.recoveryCopyMayBeNewer() {
 		v.disk.record.leavePrivateBranch()
 	}

@@ -81,7 +81,7 @@ func (v *VM) Moving() model.Move {
 	return 0
 }
 
-// MoveBegun reports whether an order to move the VM has got so far that it runs to its end, however long that takes.
+// MoveBegun reports whether a command to move the VM has got so far that it runs to its end, however long that takes.
 func (v *VM) MoveBegun() bool {
 	return v.pendingMove.kind != 0 && (v.Moving() != 0 || v.shipping.last != nil)
 }
@@ -101,7 +101,7 @@ func (v *VM) refuseMove(how model.Move) Obstacle {
 	return Obstacle{}
 }
 
-// wayFor returns the way to which an order is held. One that can be live when it is given never becomes a shutdown.
+// wayFor returns the way to which a command is held. One that can be live when it is given never becomes a shutdown.
 func (v *VM) wayFor(asked model.Move) model.Move {
 	if asked == model.MoveDefault && v.canMoveLive() {
 		return model.MoveLive
@@ -170,7 +170,7 @@ func (m *move) queues() bool {
 	return m.now() < m.turnAt
 }
 
-// copyMemory begins a live attempt, unless one is under way. An operator's order does not wait.
+// copyMemory begins a live attempt, unless one is under way. An operator's command does not wait.
 func (v *VM) copyMemory() {
 	if !v.pairing.established() {
 		return
@@ -230,11 +230,11 @@ func (v *VM) reviewLive() {
 	}
 }
 
-// hindersMove returns why an order to migrate cannot go on. Once the guest has been asked to shut
+// hindersMove returns why a command to migrate cannot go on. Once the guest has been asked to shut
 // down, or the other home may have its memory, only the outcome ends it.
 func (v *VM) hindersMove() Obstacle {
 	switch p := v.pairing.primary; {
-	case v.cfg.Level == model.LevelFT: // its order waits for the other home
+	case v.cfg.Level == model.LevelFT: // its command waits for the other home
 		return Obstacle{}
 	case !v.move.graceful || !v.Runs() || v.instance.leaving || v.instance.stopped() || v.switching() || p != nil && p.Suspended():
 		return Obstacle{}

@@ -14,12 +14,12 @@ import (
 // Node is what a VM is given by the node that it is on. That is the step that is being made, what is heard of others,
 // and the log's ear. It is also what the pool's state says besides the VM's own configuration.
 type Node interface {
-	// Now is the time of the step, Out what has to be done after it, Life the number of the node's life.
+	// Now is the time of the step, Out what has to be done after it, Life the number of the node's incarnation.
 	Now() model.Time
 	Out() *model.Effects
 	Incarnation() uint64
 	// Token returns a number that makes the disk operations of one machine of the node unique. Session returns one that
-	// no session of any life has had.
+	// no session of any incarnation has had.
 	Token() uint64
 	Session() uint64
 
@@ -55,7 +55,7 @@ type Node interface {
 	Propose(*pool.Change)
 	// Fault has the log count a fault.
 	Fault(pool.Part)
-	// Answer ends the operator's order that the VM was to carry out: it came true, or met an obstacle.
+	// Answer ends the operator's command that the VM was to carry out: it came true, or met an obstacle.
 	Answer(model.VMID, Obstacle)
 
 	// Leased reports whether this host has a lease, Renewed when the newest one of a member was renewed.
@@ -65,7 +65,7 @@ type Node interface {
 
 // Peer is what the node knows of another member.
 type Peer struct {
-	Incarnation uint64     // the number of its life; 0: it was not heard yet
+	Incarnation uint64     // the number of its incarnation; 0: it was not heard yet
 	Silent      bool       // it is suspected
 	Since       model.Time // when the suspicion began or ended
 	NIC         bool       // its guest network works
@@ -78,7 +78,7 @@ type Peer struct {
 // Answers reports whether the member was heard and is not suspected.
 func (p Peer) Answers() bool { return !p.Silent && p.Incarnation != 0 }
 
-// Obstacle is why an order is not carried out, or not yet. The zero Obstacle is none.
+// Obstacle is why a command is not carried out, or not yet. The zero Obstacle is none.
 type Obstacle struct {
 	Code model.Code
 	Why  string
@@ -147,7 +147,7 @@ func (c *common) notify(kind model.NoticeKind, node model.NodeID) *model.Notice 
 
 func (c *common) isPrimary() bool { return c.cfg.Primary == c.Self }
 
-// mine reports whether the present configuration was proposed by this life of this node.
+// mine reports whether the present configuration was proposed by this incarnation of this node.
 func (c *common) mine() bool { return c.cfg.By == c.Self && c.cfg.Incarnation == c.node.Incarnation() }
 
 // lookAgain makes reconcile run at t or before.

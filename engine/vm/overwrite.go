@@ -280,7 +280,7 @@ func (v *VM) reviewRecord() {
 }
 
 // awaitsRecord reports whether a start from this copy waits for the other home's record. After an override the log may have
-// forgotten that the other copy went on alone. Only a home that gave the order itself knows that the other one is dead.
+// forgotten that the other copy went on alone. Only a home that gave the command itself knows that the other one is dead.
 func (v *VM) awaitsRecord() bool {
 	own, peer := v.disk.record.own, v.partner.peer()
 	if own == nil || own.Newest().Gen.Era() >= v.cfg.Gen.Era() || v.partner.home == model.NoNode || v.partner.cannotRun() {

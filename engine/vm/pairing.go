@@ -33,7 +33,7 @@ type pairing struct {
 	applyBy  applyDeadline
 }
 
-// followed is the newest session that a replica here followed, in this life.
+// followed is the newest session that a replica here followed, in this incarnation.
 type followed struct {
 	primary     model.NodeID
 	incarnation uint64 // of the primary
@@ -300,7 +300,7 @@ func (p *pairing) follow(m *model.Message) {
 		return
 	}
 	if m.ID != 0 && m.ID != p.node.Incarnation() {
-		return // late: it is for an earlier life, and what that took in the session nobody knows
+		return // late: it is for an earlier incarnation, and what that took in the session nobody knows
 	}
 	if m.Session != d.replica.Session() && m.From == f.primary && m.Incarnation == f.incarnation && m.Session <= f.session {
 		// That session is over, or the copy that followed it was closed. What comes of it again, and late, could not be

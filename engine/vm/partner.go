@@ -53,7 +53,7 @@ func (p *partner) says(m *model.Message) bool {
 	return p.report != before
 }
 
-// reported returns what the other home said in its present life under the present configuration.
+// reported returns what the other home said in its present incarnation under the present configuration.
 func (p *partner) reported() (flags model.Flags, known bool) {
 	r, peer := &p.report, p.peer()
 	return r.flags, r.incarnation != 0 && r.incarnation == peer.Incarnation && r.gen == p.cfg.Gen && !peer.Silent
@@ -71,7 +71,7 @@ func (p *partner) cannotRun() bool {
 	return known && flags.Has(model.FlagCannotRun)
 }
 
-// unbootable reports whether the other home has said in its present life that it fails to boot the VM.
+// unbootable reports whether the other home has said in its present incarnation that it fails to boot the VM.
 func (p *partner) unbootable() bool {
 	return p.report.incarnation == p.peer().Incarnation && p.report.flags.Has(model.FlagError)
 }

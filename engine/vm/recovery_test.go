@@ -124,7 +124,7 @@ func TestRecoveryCopyAnew(t *testing.T) {
 	require.Nil(t, v.recovery.target)
 }
 
-// TestOverruledOrders: an override drops no order about a recovery copy without a word, and leaves no test running.
+// TestOverruledOrders: an override drops no command about a recovery copy without a word, and leaves no test running.
 func TestOverruledOrders(t *testing.T) {
 	cfg := pool.Config{VM: 7, Gen: 5, Level: model.LevelHA, Homes: model.Nodes(1, 2), Primary: 1, Secondary: 2,
 		InSync: model.Nodes(1, 2), Recovery: 3, History: 4, TargetMS: 500}

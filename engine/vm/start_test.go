@@ -9,7 +9,7 @@ import (
 	"holdfast/engine/pool"
 )
 
-// TestRightToLaunch: a life of a node launches what it proposed itself, and nothing else. It does so also if only the
+// TestRightToLaunch: an incarnation of a node launches what it proposed itself, and nothing else. It does so also if only the
 // generation moved since, at the word of somebody else.
 func TestRightToLaunch(t *testing.T) {
 	const incarnationID = 3

@@ -8,16 +8,16 @@ import (
 
 // track is what the hypervisor, not the guest, knows about a machine's checkpoints.
 type track struct {
-	lineage  uint64 // names one life of one instance
-	captures uint64 // checkpoints taken in this life
+	lineage  uint64 // names one incarnation of one instance
+	captures uint64 // checkpoints taken in this incarnation
 }
 
 // Checkpoint is a copy of the pages that changed since the one before, and of the CPU. It is
 // reused from capture to capture.
 type Checkpoint struct {
 	Full    bool   // all pages, rather than those that changed
-	Lineage uint64 // which life of which instance it belongs to
-	Number  uint64 // of the checkpoint in that life, from 1
+	Lineage uint64 // which incarnation of which instance it belongs to
+	Number  uint64 // of the checkpoint in that incarnation, from 1
 	CPU     CPU
 	Pages   []uint32 // numbers of the pages that it holds, ascending
 	Words   []uint64 // their content, PageWords each
@@ -34,7 +34,7 @@ func (c *Checkpoint) CopyFrom(src *Checkpoint) {
 }
 
 // Capture copies the pages that changed since the capture before, and the CPU, to ck, and clears the dirty bits. It
-// copies all pages if full, or if this is the first capture of the machine's life.
+// copies all pages if full, or if this is the first capture of the machine's incarnation.
 func (m *Machine) Capture(full bool, ck *Checkpoint) {
 	if m.track.captures == 0 {
 		full = true
@@ -91,7 +91,7 @@ func NewImage(c Config) (*Image, error) {
 }
 
 // Apply brings the image to the instant of ck. If it fails, it changes nothing. It fails with ErrShape. It fails with
-// ErrGap if ck is not full and is not the next one of the life that the image is at.
+// ErrGap if ck is not full and is not the next one of the incarnation that the image is at.
 func (g *Image) Apply(ck *Checkpoint) error {
 	if !ck.Full && (g.number == 0 || ck.Lineage != g.lineage || ck.Number != g.number+1) {
 		return fmt.Errorf("%w: image at %d of life %x, checkpoint %d of life %x", ErrGap, g.number, g.lineage, ck.Number, ck.Lineage)
@@ -119,7 +119,7 @@ func (g *Image) CopyFrom(src *Image) {
 	g.cpu, g.lineage, g.number = src.cpu, src.lineage, src.number
 }
 
-// LoadImage makes the machine continue from an image, as a life of its own. Its first checkpoint is a full one. life
+// LoadImage makes the machine continue from an image, as an incarnation of its own. Its first checkpoint is a full one. incarnation
 // must be different for each LoadImage of a VM; the guest cannot see it. Pending then emits what the guest has
 // outstanding. LoadImage fails, and changes nothing, with ErrNoImage or ErrShape.
 func (m *Machine) LoadImage(g *Image, incarnation uint64) error {

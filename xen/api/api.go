@@ -25,7 +25,7 @@ const (
 	Nobody Role = iota
 	// Viewer sees everything.
 	Viewer
-	// Operator gives the orders that lose no data and no protection.
+	// Operator gives the commands that lose no data and no protection.
 	Operator
 	// Admin gives all of them.
 	Admin
@@ -55,7 +55,7 @@ const (
 	ViaBrowser
 )
 
-// Principal is who gives an order.
+// Principal is who gives a command.
 type Principal struct {
 	Name string // as the member's system knows him
 	Role Role

@@ -23,7 +23,7 @@ var notForBrowsers = []string{
 	rpc.QualificationFlushProcedure, rpc.QualificationEndProcedure,
 }
 
-// browserMayGive is an allow-list, so a new order is refused until somebody has considered it.
+// browserMayGive is an allow-list, so a new command is refused until somebody has considered it.
 func browserMayGive(r *v1.DoRequest) bool {
 	if r.Force {
 		return false
@@ -57,7 +57,7 @@ func browserMayGive(r *v1.DoRequest) bool {
 	return false
 }
 
-// mayLockOutBrowsers reports whether an order switches the console off. Only a shell on a member could take that back.
+// mayLockOutBrowsers reports whether a command switches the console off. Only a shell on a member could take that back.
 func mayLockOutBrowsers(r *v1.DoRequest) bool {
 	enabled, changed := r.GetSettings().GetValues()["remote.enabled"]
 	return changed && enabled != "on"

@@ -70,7 +70,7 @@ func Run(ctx context.Context, cfg Config) error {
 // Operators is how operators reach the daemon.
 func (d *Daemon) Operators() api.Member { return operators{d.manager, &d.parts} }
 
-// Ask gives the engine an order and waits for its final answer: NoticeDone, or NoticeRefused with its Code.
+// Ask gives the engine a command and waits for its final answer: NoticeDone, or NoticeRefused with its Code.
 func (d *Daemon) Ask(ctx context.Context, command model.Command) (model.Notice, error) {
 	return d.node.Ask(ctx, command)
 }

@@ -16,7 +16,7 @@ import (
 	"holdfast/xen/testbed/memory"
 )
 
-// submitProtect gives a protect order as an administrator, and returns the answer.
+// submitProtect gives a protect command as an administrator, and returns the answer.
 func submitProtect(t *testing.T, m *daemontest.Member, p *v1.Protect) *v1.DoResponse {
 	t.Helper()
 	answer, err := daemontest.Client(m.Socket).Do(t.Context(), connect.NewRequest(&v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: p}}))

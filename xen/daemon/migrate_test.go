@@ -10,7 +10,7 @@ import (
 	"holdfast/xen/testbed/daemontest"
 )
 
-// TestMovedAlready: an order to move a VM names the host. So one that comes when somebody else has moved it there does not move it back.
+// TestMovedAlready: a command to move a VM names the host. So one that comes when somebody else has moved it there does not move it back.
 func TestMovedAlready(t *testing.T) { daemontest.Virtual(t, testMovedAlready) }
 
 func testMovedAlready(t *testing.T) {

@@ -30,7 +30,7 @@ import (
 
 // Dom0 is this host's Xen.
 type Dom0 struct {
-	// KeepAcks makes the guests' cards ignore ThinAcks. Set it before the first use.
+	// KeepAcks makes the guests' NICs ignore ThinAcks. Set it before the first use.
 	KeepAcks bool
 
 	xen    *hypercall.Xen

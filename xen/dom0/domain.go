@@ -153,7 +153,7 @@ func (d *domain) NICs() (guestNICs []hypervisor.NIC, err error) {
 	return guestNICs, nil
 }
 
-// emulatedNIC ends the name of the device through which an emulated network card speaks. A guest uses that one or the card of Xen's kind, and
+// emulatedNIC ends the name of the device through which an emulated NIC speaks. A guest uses that one or the NIC of Xen's kind, and
 // can change its mind.
 const emulatedNIC = "-emu"
 

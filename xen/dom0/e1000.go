@@ -13,7 +13,7 @@ import (
 const qemuLogs = "/var/log/xen"
 
 // lacksLeanE1000 reports whether a guest's QEMU has failed to start because it does not know xlcfg.LeanE1000, as one after 10.0 may not.
-// Such a QEMU can still load the state of a lean card. Only libxl knows which program it runs, so QEMU cannot be asked beforehand.
+// Such a QEMU can still load the state of a lean NIC. Only libxl knows which program it runs, so QEMU cannot be asked beforehand.
 func lacksLeanE1000(logs string, definition hypervisor.Definition) bool {
 	if c, _ := xlcfg.Parse(definition.Config); c.LeanE1000Options() == nil {
 		return false

@@ -20,11 +20,11 @@ import (
 	"holdfast/xen/network/tunnel"
 )
 
-// nicHandle is a guest's network card: its plug, and its way to the network.
+// nicHandle is a guest's NIC: its plug, and its way to the network.
 type nicHandle struct {
 	*plug.Plug
 	end    string // in dom0
-	number string // among the guest's cards
+	number string // among the guest's NICs
 	guest  net.HardwareAddr
 
 	mu       sync.Mutex
@@ -45,7 +45,7 @@ func (c *nicHandle) FilterBPDUs(guest hypervisor.Definition) error {
 	return errors.Join(err, c.DropBPDUs(!config.PassesBPDUs()))
 }
 
-// unplugged reports whether the guest has put away its emulated card, because it uses that of Xen's kind. Nothing has to be done about this end then.
+// unplugged reports whether the guest has put away its emulated NIC, because it uses that of Xen's kind. Nothing has to be done about this end then.
 func (c *nicHandle) unplugged() bool {
 	if !strings.HasSuffix(c.end, emulatedNIC) {
 		return false
@@ -79,7 +79,7 @@ func (c *nicHandle) Lead(t hypervisor.Tunnel) error {
 	return err
 }
 
-// question returns the tunnel for what clients ask. Its number is no other tunnel's. Only cards of Xen's kind have one: with an emulated one it is not known
+// question returns the tunnel for what clients ask. Its number is no other tunnel's. Only NICs of Xen's kind have one: with an emulated one it is not known
 // when the guest listens.
 func (c *nicHandle) question(t hypervisor.Tunnel) (way tunnel.Tunnel, has bool) {
 	number, err := strconv.Atoi(c.number)
@@ -157,7 +157,7 @@ func (c *nicHandle) Forget() {
 	}
 }
 
-// listener returns the card's ear; nil: it can have none. One that nobody tells anything still hears what comes to this host.
+// listener returns the NIC's ear; nil: it can have none. One that nobody tells anything still hears what comes to this host.
 func (c *nicHandle) listener() *mirroring.Receiver {
 	if c.receiver == nil && !c.gone && !strings.HasSuffix(c.end, emulatedNIC) {
 		c.receiver = mirroring.New(c.guest)
@@ -210,10 +210,10 @@ func (c *nicHandle) Remove() error {
 	return errors.Join(c.hear(hypervisor.Tunnel{}), c.quiet(), c.Plug.Remove())
 }
 
-// mostNICs is how many network cards of a guest have a tunnel of their own.
+// mostNICs is how many NICs of a guest have a tunnel of their own.
 const mostNICs = 16
 
-// tunnelOf returns the tunnel of one of the guest's cards.
+// tunnelOf returns the tunnel of one of the guest's NICs.
 func tunnelOf(t hypervisor.Tunnel, number int) (tunnel.Tunnel, error) {
 	if number >= mostNICs {
 		return tunnel.Tunnel{}, fmt.Errorf("guest NIC %d: only %d NICs can be redirected through the other host", number, mostNICs)
@@ -226,7 +226,7 @@ func tunnelOf(t hypervisor.Tunnel, number int) (tunnel.Tunnel, error) {
 // WireGuard returns the device below all tunnels.
 func (h *Dom0) WireGuard() hypervisor.WireGuard { return &h.wireGuard }
 
-// Connected looks at the bridges of the guests' cards, after it has given their trunks the guests' VLANs.
+// Connected looks at the bridges of the guests' NICs, after it has given their trunks the guests' VLANs.
 func (h *Dom0) Connected(definitions []hypervisor.Definition) (bool, error) {
 	var all []redirect.Network
 	var failures error
@@ -244,7 +244,7 @@ func (h *Dom0) Connected(definitions []hypervisor.Definition) (bool, error) {
 	return works, errors.Join(failures, err)
 }
 
-// Carry attaches a tunnel for each card to the bridge that the guest's card has here.
+// Carry attaches a tunnel for each NIC to the bridge that the guest's NIC has here.
 func (h *Dom0) Carry(definition hypervisor.Definition, t hypervisor.Tunnel) error {
 	nics, err := nicsOf(definition)
 	if err != nil {

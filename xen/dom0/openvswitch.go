@@ -43,7 +43,7 @@ func bypassOn(config *openvswitch.Config, guest hypervisor.Definition) string {
 	return ""
 }
 
-// inspectSwitchPort is inspectPort for a card that may be a port of Open vSwitch, and reports whether it is one.
+// inspectSwitchPort is inspectPort for a NIC that may be a port of Open vSwitch, and reports whether it is one.
 func inspectSwitchPort(nic *hypervisor.AttachedNIC, name string) (is bool, err error) {
 	guestNIC, err := netlink.LinkByName(name)
 	if err != nil {

@@ -20,7 +20,7 @@ func watchLinks(folder string) *redirect.Links {
 	return links
 }
 
-// nicOwners has the domain of each card with a plug, by the name of the card. It is not read from xenstore, which may hang.
+// nicOwners has the domain of each NIC with a plug, by the name of the NIC. It is not read from xenstore, which may hang.
 type nicOwners struct{ sync.Map }
 
 // forget comes before the toolstack takes the ports of a domain off their bridges.

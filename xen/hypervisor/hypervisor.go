@@ -93,7 +93,7 @@ type Traits struct {
 	// Paravirtual guests know the machine's own addresses of their memory, so that no other machine can take it over.
 	Paravirtual bool
 	UUID        string
-	MACs        []string // of its network cards, in their order
+	MACs        []string // of its NICs, in their order
 	Memory      uint64   // bytes that it has now
 	// Hardware is all that it has; nil: the hypervisor does not say.
 	Hardware *Hardware
@@ -198,7 +198,7 @@ type Hypervisor interface {
 	// Connected reports whether this host's own way works to all networks that guests belong to, wherever they run. It counts those
 	// at which it cannot look, and of which the error tells.
 	Connected(definitions []Definition) (bool, error)
-	// Carry takes the traffic of a guest on another host through a tunnel to the networks that its cards belong to on this one. Drop ends that.
+	// Carry takes the traffic of a guest on another host through a tunnel to the networks that its NICs belong to on this one. Drop ends that.
 	Carry(definition Definition, t Tunnel) error
 	Drop(vm model.VMID) error
 	// WireGuard returns the device below all tunnels.
@@ -225,7 +225,7 @@ type Domain interface {
 	Destroy(ctx context.Context) error
 	// Traits tells what it is.
 	Traits() (Traits, error)
-	// NICs are its network cards, each with a plug in place: what it says waits. With an error come those that have one already.
+	// NICs are its NICs, each with a plug in place: what it says waits. With an error come those that have one already.
 	NICs() ([]NIC, error)
 	Source() (Source, error)
 	Twin() (Twin, error)
@@ -255,12 +255,12 @@ type Twin interface {
 	Close() error
 }
 
-// NIC holds back what a guest says on one network card. Its methods may be called from several goroutines.
+// NIC holds back what a guest says on one NIC. Its methods may be called from several goroutines.
 type NIC interface {
 	// Hold makes what comes from now on wait.
 	Hold() error
 	// Mark remembers the end of an epoch, if output waits at all. Release lets go what lies before the oldest mark, if there is one.
-	// A card holds one unreleased mark, or as many as its optional method Marks() int says. One more is an error.
+	// A NIC holds one unreleased mark, or as many as its optional method Marks() int says. One more is an error.
 	Mark() error
 	Release() error
 	// Pass lets everything go, now and from now on.
@@ -273,19 +273,19 @@ type NIC interface {
 	Remove() error
 	// Announce tells the guest's network that the guest is here.
 	Announce() error
-	// Lead leads the card's traffic through a tunnel to another host instead. Back ends that; without Lead it does nothing.
+	// Lead leads the NIC's traffic through a tunnel to another host instead. Back ends that; without Lead it does nothing.
 	Lead(t Tunnel) error
 	Back() error
 	// HasOutput reports whether the guest has said something since it last did. If not, then is called as soon as the guest has, in a goroutine of its own.
 	HasOutput(then func()) bool
-	// Tell has another host hear what clients ask the guest; zero: none does. Hear has the card of the twin there listen to that.
+	// Tell has another host hear what clients ask the guest; zero: none does. Hear has the NIC of the twin there listen to that.
 	Tell(t Tunnel) error
 	Hear(t Tunnel) error
 	// Forget is called with each checkpoint: the twin has what was asked before the last ones.
 	Forget()
 	// Said returns answers that the guest gave since the last call, and that do no harm if they come twice. It stands still for a checkpoint.
 	Said() [][]byte
-	// Alert has the card of a twin keep what this host's network brings for the guest, whose own host may be lost. Without on it forgets that.
+	// Alert has the NIC of a twin keep what this host's network brings for the guest, whose own host may be lost. Without on it forgets that.
 	Alert(on bool) error
 	// Repeat waits until the twin, which runs now, can hear, or until ctx ends. It asks it what its clients asked since its checkpoint, and returns how much that was.
 	// Its clients get again what it had said before that, by way of the plug.

@@ -226,7 +226,7 @@ func (o *submission) submitAfterAsking(ctx context.Context, r *v1.DoRequest, nam
 	return o.submit(ctx, r)
 }
 
-// confirm makes certain that an order is meant: the name has to be typed, or given.
+// confirm makes certain that a command is meant: the name has to be typed, or given.
 func (o *submission) confirm(ctx context.Context, name, given, meaning string) (string, error) {
 	if given == "" && o.Watched && !o.json {
 		fmt.Fprintf(o.Out, "%s\nType %s to confirm: ", meaning, name)

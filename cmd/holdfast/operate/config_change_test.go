@@ -49,7 +49,7 @@ func testEditedConfiguration(t *testing.T) {
 	require.Equal(t, blocks{"D": diskBlocks}, g.readsDisk(g.B, "xvdb"), "the new disk has brought its data")
 }
 
-// TestWarningOutlastsTheWait: an order that waits for its goal prints another text than the daemon's answer, but keeps the warning.
+// TestWarningOutlastsTheWait: a command that waits for its goal prints another text than the daemon's answer, but keeps the warning.
 func TestWarningOutlastsTheWait(t *testing.T) { daemontest.Virtual(t, testWarningOutlastsTheWait) }
 
 func testWarningOutlastsTheWait(t *testing.T) {

@@ -17,13 +17,13 @@ import (
 	v1 "holdfast/xen/api/holdfast/v1"
 )
 
-// submission is what all commands have that give an order.
+// submission is what all commands have that give a command.
 type submission struct {
 	asking
 	noWait, dryRun, whenReady bool
 	within                    time.Duration
 	retryID                   string        // of the dry runs that have waited for the order; empty: there were none
-	presumesLoss              bool          // the order says that a host is lost; see riskNow
+	presumesLoss              bool          // the command says that a host is lost; see riskNow
 	waited                    time.Duration // how much of within those have taken
 	postscript                string        // follows the text of a success, after a space
 }
@@ -36,10 +36,10 @@ func (o *submission) flags(cmd *cobra.Command) {
 	cmd.Flags().DurationVar(&o.within, "within", 0, "how long to wait, such as 10m (default: no limit); with --no-wait, how long the operation may stay pending")
 }
 
-// patience is how long a member waits for what an order needs unless it is told otherwise, and a little more.
+// patience is how long a member waits for what a command needs unless it is told otherwise, and a little more.
 const patience = 12 * time.Second
 
-// submit gives an order, waits for its answer and its effect, and prints the outcome.
+// submit gives a command, waits for its answer and its effect, and prints the outcome.
 func (o *submission) submit(ctx context.Context, r *v1.DoRequest) error {
 	ctx, cancel := o.limited(ctx)
 	defer cancel()
@@ -68,15 +68,15 @@ func (o *submission) finish(answer *v1.DoResponse) error {
 	return o.end(answer)
 }
 
-// askAgain is how long --when-ready waits between two orders.
+// askAgain is how long --when-ready waits between two commands.
 const askAgain = 2 * time.Second
 
-// give sends the order until there is an answer that counts.
+// give sends the command until there is an answer that counts.
 func (o *submission) give(ctx context.Context, r *v1.DoRequest) (*v1.DoResponse, error) {
 	r.DryRun, r.NoWait = o.dryRun, o.noWait
 	switch {
 	case o.within <= 0:
-	case o.noWait: // the order waits in the giver's place
+	case o.noWait: // the command waits in the giver's place
 		r.WithinSeconds = uint32(max(1, min(o.within, time.Hour)/time.Second))
 	case o.within < patience:
 		r.WithinSeconds = uint32(max(1, o.within/time.Second-1)) // so that the answer comes in time

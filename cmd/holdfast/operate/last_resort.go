@@ -86,7 +86,7 @@ protect. That needs an administrator, and --confirm VM.`,
 	return cmd
 }
 
-// revision puts into an order what the VM is now, so that it is refused if the VM changes before it is confirmed.
+// revision puts into a command what the VM is now, so that it is refused if the VM changes before it is confirmed.
 func (o *submission) revision(ctx context.Context, r *v1.DoRequest, vm string) error {
 	status, err := o.status(ctx)
 	if err != nil {
@@ -100,7 +100,7 @@ func (o *submission) revision(ctx context.Context, r *v1.DoRequest, vm string) e
 	return nil
 }
 
-// risk gives an order after which something may be lost. It first shows what that means, and has the name typed.
+// risk gives a command after which something may be lost. It first shows what that means, and has the name typed.
 func (o *submission) risk(ctx context.Context, r *v1.DoRequest, name, confirm string) error {
 	if !o.dryRun {
 		if err := o.awaitPossible(ctx, r, confirm == name); err != nil {
@@ -110,7 +110,7 @@ func (o *submission) risk(ctx context.Context, r *v1.DoRequest, name, confirm st
 	return o.confirmAndSubmit(ctx, r, name, confirm)
 }
 
-// riskNow is like risk, for orders that say that a host is lost. They never wait while it responds, because the next broken link
+// riskNow is like risk, for commands that say that a host is lost. They never wait while it responds, because the next broken link
 // would then carry them out.
 func (o *submission) riskNow(ctx context.Context, r *v1.DoRequest, name, confirm string) error {
 	o.presumesLoss = true

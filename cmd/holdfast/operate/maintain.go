@@ -132,7 +132,7 @@ func (o *submission) shutDownGuests(ctx context.Context, host string, mayMove bo
 	vms := left(status, host)
 	answers, failures, requests := make([]*v1.DoResponse, len(vms)), make([]error, len(vms)), make([]*v1.DoRequest, len(vms))
 	quiet := *o
-	quiet.Err = io.Discard // the orders' progress would be interleaved
+	quiet.Err = io.Discard // the commands' progress would be interleaved
 	var commands sync.WaitGroup
 	for i, v := range vms {
 		r := &v1.DoRequest{UntilBoot: true, Order: &v1.DoRequest_Stop{Stop: &v1.AboutVM{Vm: v.Name}}}

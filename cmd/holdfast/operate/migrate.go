@@ -29,7 +29,7 @@ A guest that cannot migrate live is shut down and booted there. --dry-run says w
 			case shutdown:
 				r.Method = v1.Migration_SHUTDOWN
 			}
-			if to == "" && o.whenReady { // whoever else moves it meanwhile, the repeated order does not move it back
+			if to == "" && o.whenReady { // whoever else moves it meanwhile, the repeated command does not move it back
 				status, err := o.status(cmd.Context())
 				if err != nil {
 					return err

@@ -121,7 +121,7 @@ func (u *upgrading) check(ctx context.Context, p *upgradePlan) (*v1.DoResponse, 
 }
 
 // restartAll restarts what is pending. Each round decides from what it sees, so it does not matter who has restarted a member, nor
-// whether the answer to an order arrived.
+// whether the answer to a command arrived.
 func (u *upgrading) restartAll(ctx context.Context, p *upgradePlan) (answer *v1.DoResponse, err error) {
 	if len(p.pending) == 0 && api.Shortfall(p.status) == "" {
 		return p.conclusion(), nil

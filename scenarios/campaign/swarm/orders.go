@@ -75,7 +75,7 @@ func (d *drawer) replaceHome() []part {
 	return one(d.moveCopy(vm, d.spare()))
 }
 
-// moveCopy is the order to move a VM's second copy to a host. One that can fail over may have no second home, so a host is
+// moveCopy is the command to move a VM's second copy to a host. One that can fail over may have no second home, so a host is
 // named that is likely to be it.
 func (d *drawer) moveCopy(vm *script.VM, to faults.Role) fault {
 	from := faults.Secondary(vm.Name)

@@ -109,7 +109,7 @@ func (d *drawer) renew(from time.Duration) {
 	}
 }
 
-// interrupt is something that goes wrong right after an operator's order: as it is decided, or on the way that follows.
+// interrupt is something that goes wrong right after an operator's command: as it is decided, or on the way that follows.
 func (d *drawer) interrupt(from time.Duration) {
 	vm := d.anyVM()
 	var commands [][]part

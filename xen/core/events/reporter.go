@@ -120,7 +120,7 @@ func (r *reporter) report(notice *model.Notice) {
 
 func (r *reporter) inPowerDown() bool { return r.cfg.PowerDown != nil && r.cfg.PowerDown() }
 
-// IsFailedMigration reports whether a notice says that a live migration which no order waits for has failed, and will be tried again.
+// IsFailedMigration reports whether a notice says that a live migration which no command waits for has failed, and will be tried again.
 func IsFailedMigration(n *node.Node, notice *model.Notice) bool {
 	members := n.Pool().Members()
 	return notice.Kind == model.NoticeRefused && notice.Code == model.CodeFailed && notice.VM != 0 && notice.Command == 0 &&

@@ -8,10 +8,10 @@ import (
 	"holdfast/engine/model"
 )
 
-// firstCommand is the lowest ID of the orders that Submit gives the engine.
+// firstCommand is the lowest ID of the commands that Submit gives the engine.
 const firstCommand = 1 << 32
 
-// Submit gives the engine an order. then is called with the final answer, NoticeDone or NoticeRefused, like a handler of effects.
+// Submit gives the engine a command. then is called with the final answer, NoticeDone or NoticeRefused, like a handler of effects.
 func (n *Node) Submit(command model.Command, then func(*model.Notice)) {
 	n.submitted++
 	command.ID = firstCommand + n.submitted
@@ -26,7 +26,7 @@ func (n *Node) answer(notice *model.Notice) {
 	}
 }
 
-// Ask submits an order and waits for its final answer. It is not for the loop.
+// Ask submits a command and waits for its final answer. It is not for the loop.
 func (n *Node) Ask(ctx context.Context, command model.Command) (model.Notice, error) {
 	answer := make(chan model.Notice, 1)
 	n.Post(func() { n.Submit(command, func(notice *model.Notice) { answer <- *notice }) })
@@ -40,7 +40,7 @@ func (n *Node) Ask(ctx context.Context, command model.Command) (model.Notice, er
 	}
 }
 
-// ErrConflict is wrapped when an order is refused because its subject has changed since the order was made.
+// ErrConflict is wrapped when a command is refused because its subject has changed since the command was made.
 var ErrConflict = errors.New("another change came first")
 
 // Commit is Ask, and turns a refusal into an error.
@@ -79,7 +79,7 @@ func (n *Node) AwaitQuorum() error {
 	}
 }
 
-// Rewrite commits the order that change returns, and starts over after a conflict. change runs in the loop; Rewrite does not.
+// Rewrite commits the command that change returns, and starts over after a conflict. change runs in the loop; Rewrite does not.
 func (n *Node) Rewrite(ctx context.Context, change func() (model.Command, error)) error {
 	for {
 		var command model.Command

@@ -113,14 +113,14 @@ func (r *reader) Read(key model.DocumentKey, v any) bool {
 	return true
 }
 
-// Write returns the order that replaces the present revision of a document.
+// Write returns the command that replaces the present revision of a document.
 func (n *Node) Write(key model.DocumentKey, v any) model.Command {
 	command := Create(key, v)
 	command.Revision = n.Pool().Document(key).Revision
 	return command
 }
 
-// Create returns the order that writes a document if it does not exist yet.
+// Create returns the command that writes a document if it does not exist yet.
 func Create(key model.DocumentKey, v any) model.Command {
 	text, err := json.Marshal(v)
 	if err != nil {

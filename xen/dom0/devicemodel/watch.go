@@ -17,7 +17,7 @@ import (
 // callsOfCont is the number of hypercalls in the command cont: it enables the I/O server. A counter that misses this one proves nothing.
 const callsOfCont = 1
 
-// threadedOptions have another thread act on the guest. With QXL it is that of SPICE, which writes to the card's rings (hw/display/qxl.c).
+// threadedOptions have another thread act on the guest. With QXL it is that of SPICE, which writes to the NIC's rings (hw/display/qxl.c).
 var threadedOptions = []string{"iothread", "qxl"}
 
 // watcher observes the main thread of a QEMU.

@@ -105,7 +105,7 @@ func TestQEMUWithIOThreadsIsNotWatched(t *testing.T) {
 	require.ErrorContains(t, err, "other threads")
 }
 
-// Not every QEMU has that card, so a shell stands in for one with libxl's options.
+// Not every QEMU has that NIC, so a shell stands in for one with libxl's options.
 func TestQEMUWithQXLIsNotWatched(t *testing.T) {
 	shell := exec.Command("sh", "-c", "echo; read line", "qemu", "-device", "qxl-vga,vram_size_mb=64,ram_size_mb=64")
 	input, err := shell.StdinPipe()

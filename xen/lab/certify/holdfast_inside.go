@@ -92,7 +92,7 @@ func (*holdfast) Takes(f *faults.Fault) error {
 	return err
 }
 
-// commandOf returns the command with which an operator gives an order.
+// commandOf returns the command with which an operator gives a command.
 func commandOf(f *faults.Fault) (string, error) {
 	switch f.Kind {
 	case faults.Migrate:

@@ -13,11 +13,11 @@ import (
 	v1 "holdfast/xen/api/holdfast/v1"
 )
 
-// insider is a driver whose own daemon tells what cannot be seen from outside, and takes the orders of operators.
+// insider is a driver whose own daemon tells what cannot be seen from outside, and takes the commands of operators.
 type insider interface {
 	Driver
 	// Halts fails with the reason why its daemon cannot stand still at a stage. Tells fails with why it never tells
-	// of an event, and Takes with why it does not know an order.
+	// of an event, and Takes with why it does not know a command.
 	Halts(s script.Stage) error
 	Tells(e script.Event) error
 	Takes(f *faults.Fault) error
@@ -26,7 +26,7 @@ type insider interface {
 	At(ctx context.Context, p *Pool, machine string, stage script.Stage, nth int, there func()) error
 	// Events returns what the daemon of a machine has told, the oldest first.
 	Events(ctx context.Context, p *Pool, machine string) ([]*v1.Event, error)
-	// Submit gives an order, with the names of the lab's machines, and returns when the pool has decided about it.
+	// Submit gives a command, with the names of the lab's machines, and returns when the pool has decided about it.
 	Submit(ctx context.Context, p *Pool, f *faults.Fault) error
 }
 
@@ -207,7 +207,7 @@ func (r *run) promoted() (n int, told bool) {
 	return n, told
 }
 
-// submit has an operator give an order.
+// submit has an operator give a command.
 func (r *run) submit(ctx context.Context, f faults.Fault, hosts []string) error {
 	if len(hosts) == 1 {
 		f.Member = faults.Named(hosts[0])

@@ -25,7 +25,7 @@ type Record struct {
 	batch  *nonblock.Batch
 }
 
-// NewRecord begins to keep what the guest on a card answers.
+// NewRecord begins to keep what the guest on a NIC answers.
 func NewRecord(nic string) (*Record, error) {
 	link, err := netlink.LinkByName(nic)
 	if err != nil {
@@ -83,7 +83,7 @@ func (r *Record) Take() (frames [][]byte) {
 // Close ends it.
 func (r *Record) Close() error { return unix.Close(r.socket) }
 
-// turn has what is sent to a tunnel's end enter this host by a card instead, as if its guest had sent it. So it passes the card's plug and firewall.
+// turn has what is sent to a tunnel's end enter this host by a NIC instead, as if its guest had sent it. So it passes the NIC's plug and firewall.
 func turn(end, nic netlink.Link) error {
 	err := netlink.QdiscAdd(&netlink.Clsact{QdiscAttrs: netlink.QdiscAttrs{
 		LinkIndex: end.Attrs().Index, Handle: netlink.MakeHandle(0xffff, 0), Parent: netlink.HANDLE_CLSACT,

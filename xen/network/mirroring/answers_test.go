@@ -14,7 +14,7 @@ import (
 	"holdfast/xen/testbed/netns"
 )
 
-// TestAnswersComeAgain: an answer that never left by the guest's card reaches its client by that of the twin. What would do harm twice does not.
+// TestAnswersComeAgain: an answer that never left by the guest's NIC reaches its client by that of the twin. What would do harm twice does not.
 func TestAnswersComeAgain(t *testing.T) {
 	netns.Need(t)
 	for _, address := range []string{"10.9.8.2:7", "[fd00::2]:7"} {
@@ -57,7 +57,7 @@ done`)
 			require.NoError(t, err)
 			defer host(func() { _ = receiver.Close() })
 
-			netns.Sh(t, "ip -n hf-ahost link set vif7.0 nomaster") // nothing leaves by this card any more
+			netns.Sh(t, "ip -n hf-ahost link set vif7.0 nomaster") // nothing leaves by this NIC any more
 			_, err = single.Write(bytes.Repeat([]byte("once"), 20))
 			require.NoError(t, err)
 			_, err = stream.Write([]byte("done"))

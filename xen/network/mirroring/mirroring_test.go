@@ -33,7 +33,7 @@ func serve(t *testing.T, address string) {
 	}()
 }
 
-// listen returns a socket with all that comes to a card.
+// listen returns a socket with all that comes to a NIC.
 func listen(t *testing.T, nic string) int {
 	link, err := net.InterfaceByName(nic)
 	if err != nil {

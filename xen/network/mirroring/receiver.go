@@ -22,7 +22,7 @@ const (
 	room = most << 10
 )
 
-// Receiver is where the guest's twin is. It hears the other end of a tunnel, and the networks here while the guest connects its card. It is for one goroutine.
+// Receiver is where the guest's twin is. It hears the other end of a tunnel, and the networks here while the guest connects its NIC. It is for one goroutine.
 type Receiver struct {
 	guest  net.HardwareAddr
 	end    string // of the tunnel; empty: none
@@ -43,10 +43,10 @@ func inlet(number uint32) string { return fmt.Sprintf("%s%d", inlets, number) }
 
 const inlets = "hfy"
 
-// New returns one without a tunnel. The guest has an address on its card.
+// New returns one without a tunnel. The guest has an address on its NIC.
 func New(guest net.HardwareAddr) *Receiver { return &Receiver{guest: guest, tunnel: -1, bridge: -1} }
 
-// Listen begins to listen to a tunnel for what clients ask a guest, whose twin has that card.
+// Listen begins to listen to a tunnel for what clients ask a guest, whose twin has that NIC.
 func Listen(t tunnel.Tunnel, nic string, guest net.HardwareAddr) (*Receiver, error) {
 	twin, err := netlink.LinkByName(nic)
 	if err != nil {
@@ -133,7 +133,7 @@ func (e *Receiver) take(socket int, wanted func(frame []byte, device int) bool) 
 	}
 }
 
-// Repeat asks the guest on a card again, and returns how much that was. Its clients get again what it said before its checkpoint. done is false as long as
+// Repeat asks the guest on a NIC again, and returns how much that was. Its clients get again what it said before its checkpoint. done is false as long as
 // nobody listens there.
 func (e *Receiver) Repeat(nic string, said [][]byte) (questions int, done bool, err error) {
 	link, err := netlink.LinkByName(nic)
@@ -141,7 +141,7 @@ func (e *Receiver) Repeat(nic string, said [][]byte) (questions int, done bool, 
 		return 0, false, err
 	}
 	const connected = unix.IFF_LOWER_UP | unix.IFF_RUNNING // its queue and its bridge work only with the second one
-	if link.Attrs().RawFlags&connected != connected {      // the guest has not connected its card yet
+	if link.Attrs().RawFlags&connected != connected {      // the guest has not connected its NIC yet
 		_ = e.stay(link) // without it what comes now is lost, and clients repeat it; what was heard before stays
 		return 0, false, nil
 	}

@@ -13,7 +13,7 @@ import (
 	"holdfast/xen/network/netdev"
 )
 
-// Stay listens at the door until a guest that goes on here has connected its card. Its bridge drops what comes for it then, and its clients would wait until their
+// Stay listens at the door until a guest that goes on here has connected its NIC. Its bridge drops what comes for it then, and its clients would wait until their
 // network stacks repeat that: each time twice as long as before.
 func (e *Receiver) Stay(nic string) error {
 	link, err := netlink.LinkByName(nic)
@@ -35,7 +35,7 @@ func (e *Receiver) Leave() (err error) {
 func (e *Receiver) stay(nic netlink.Link) error {
 	bridge := nic.Attrs().MasterIndex
 	if e.bridge >= 0 || bridge == 0 {
-		return nil // it does already, or the card is routed
+		return nil // it does already, or the NIC is routed
 	}
 	links, err := netdev.List()
 	if err != nil {

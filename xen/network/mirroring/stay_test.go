@@ -11,7 +11,7 @@ import (
 	"holdfast/xen/testbed/netns"
 )
 
-// TestGuestConnectsLate: what comes for a guest before it has connected its card reaches it afterwards, though nobody says it twice. What belongs to another
+// TestGuestConnectsLate: what comes for a guest before it has connected its NIC reaches it afterwards, though nobody says it twice. What belongs to another
 // virtual LAN or another guest does not.
 func TestGuestConnectsLate(t *testing.T) {
 	netns.Need(t)

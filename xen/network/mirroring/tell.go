@@ -31,12 +31,12 @@ const (
 	answers = 0x10
 )
 
-// outlet is the name of the tunnel's end that belongs to a card. It begins as that of the card's plug does, which sweeps it away when the domain is gone.
+// outlet is the name of the tunnel's end that belongs to a NIC. It begins as that of the NIC's plug does, which sweeps it away when the domain is gone.
 func outlet(nic string) string {
 	return "hf" + strings.TrimSuffix(strings.TrimPrefix(nic, "vif"), "-emu") + "o"
 }
 
-// Tell has the other end of a tunnel hear what clients ask the guest on a card. The card has its plug.
+// Tell has the other end of a tunnel hear what clients ask the guest on a NIC. The NIC has its plug.
 func Tell(nic string, t tunnel.Tunnel) error {
 	if err := tell(nic, t); err != nil {
 		return fmt.Errorf("mirror the packets on %s to the other host: %w", nic, err)
@@ -60,7 +60,7 @@ func tell(nic string, t tunnel.Tunnel) error {
 	if err != nil {
 		return err
 	}
-	// The packet then goes on to the card's other filters: thinning ACKs needs to see SYNs too. The filters are replaced even if the
+	// The packet then goes on to the NIC's other filters: thinning ACKs needs to see SYNs too. The filters are replaced even if the
 	// tunnel exists, because those of an earlier release do not let it.
 	err = lead(guest, &netlink.MirredAction{
 		ActionAttrs: netlink.ActionAttrs{Action: netlink.TC_ACT_UNSPEC}, MirredAction: netlink.TCA_EGRESS_MIRROR, Ifindex: end.Attrs().Index,

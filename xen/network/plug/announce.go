@@ -22,7 +22,7 @@ import (
 // announces guests that moved in the same way.
 const reverseARP = 0x8035
 
-// announcement returns the frame that a guest's card would send.
+// announcement returns the frame that a guest's NIC would send.
 func announcement(guest net.HardwareAddr) []byte {
 	frame := make([]byte, 60)
 	copy(frame, []byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff})
@@ -41,7 +41,7 @@ func tagged(frame []byte, id uint16) []byte {
 }
 
 // Announce tells the switches of the guest's network that the guest is here. It sends a frame with the guest's address
-// into the bridge that the card belongs to, in each of the card's VLANs. Of very many VLANs, repeated calls take a few in turn.
+// into the bridge that the NIC belongs to, in each of the NIC's VLANs. Of very many VLANs, repeated calls take a few in turn.
 func (p *Plug) Announce() error {
 	p.announcer.mu.Lock()
 	defer p.announcer.mu.Unlock()
@@ -71,11 +71,11 @@ func (p *Plug) announce() error {
 	if netdev.FiltersVLANs(bridge) {
 		return a.announceOnUplinks(p.guest)
 	}
-	a.schedules = nil // when the card returns from a redirection, the switches have to learn of all its VLANs at once
+	a.schedules = nil // when the NIC returns from a redirection, the switches have to learn of all its VLANs at once
 	return send(socket, bridge, announcement(p.guest))
 }
 
-// announceOnUplinks sends a frame where a bridge would flood it if it came from the card. The bridge's own device
+// announceOnUplinks sends a frame where a bridge would flood it if it came from the NIC. The bridge's own device
 // cannot send it: it has VLANs of its own, which are rarely the guest's.
 func (a *announcer) announceOnUplinks(guest net.HardwareAddr) error {
 	links, err := netdev.List()

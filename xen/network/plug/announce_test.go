@@ -13,7 +13,7 @@ import (
 	"holdfast/xen/testbed/netns"
 )
 
-// The switch beyond the host learns the guest's address in each of the card's VLANs, and in no other.
+// The switch beyond the host learns the guest's address in each of the NIC's VLANs, and in no other.
 func TestAnnounceInVLANs(t *testing.T) {
 	netns.Need(t)
 	host := netns.Host(t, "hf-announce")

@@ -17,7 +17,7 @@ type announcer struct {
 	packets      int          // an AF_PACKET socket that receives nothing
 	changes      int          // a netlink socket for notifications about devices
 	nic          netlink.Link // nil: it has to be looked up
-	bridge       netlink.Link // nil: the card is routed
+	bridge       netlink.Link // nil: the NIC is routed
 
 	schedules map[int]*schedule // by the index of the uplink; they outlast a reset
 }

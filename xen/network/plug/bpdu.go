@@ -21,7 +21,7 @@ var bpduAddresses = []net.HardwareAddr{
 // DropBPDUs decides whether the guest's spanning tree frames are dropped. A Linux bridge without the spanning tree forwards them, and a
 // switch with BPDU guard then disables the host's port. After the redirection that follows, the other host's port gets the next one.
 //
-// The filter is on the queue, because the redirect has to be the card's first filter. It outlives the daemon. Call DropBPDUs before
+// The filter is on the queue, because the redirect has to be the NIC's first filter. It outlives the daemon. Call DropBPDUs before
 // the first Lease.
 func (p *Plug) DropBPDUs(drop bool) error {
 	return p.locked("filter BPDUs", func() error {

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// One filter leads the card's output into the queue. Earlier releases expect a matchall at filterPriority, so the bypass of a lease is
+// One filter leads the NIC's output into the queue. Earlier releases expect a matchall at filterPriority, so the bypass of a lease is
 // an action of that filter, and no filter of its own.
 const filterPriority, standInPriority = 1, 2
 

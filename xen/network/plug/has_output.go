@@ -43,7 +43,7 @@ var fromGuest = []unix.SockFilter{
 	{Code: unix.BPF_RET | unix.BPF_K, K: 0},
 }
 
-// newBell listens at a card's end in dom0. It has rung, because the guest may have spoken before.
+// newBell listens at a NIC's end in dom0. It has rung, because the guest may have spoken before.
 func newBell(device int) (*bell, error) {
 	s, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
 	if err != nil {
@@ -117,7 +117,7 @@ func (b *bell) reset() {
 	b.traffic.reset()
 }
 
-// bind has the bell listen for a protocol below 256. That fails only if the card or the plug is gone.
+// bind has the bell listen for a protocol below 256. That fails only if the NIC or the plug is gone.
 func (b *bell) bind(device int, protocol uint16) {
 	_ = b.raw.Control(func(socket uintptr) {
 		_ = unix.Bind(int(socket), &unix.SockaddrLinklayer{Protocol: protocol << 8, Ifindex: device})
@@ -152,7 +152,7 @@ func (b *bell) wait() {
 	}
 }
 
-// drain empties the socket, and reports whether it had anything. That the card went down counts too: it is said once.
+// drain empties the socket, and reports whether it had anything. That the NIC went down counts too: it is said once.
 func (b *bell) drain(socket uintptr) (had bool) {
 	_, err := b.headers.Receive(socket)
 	if errors.Is(err, unix.EAGAIN) {

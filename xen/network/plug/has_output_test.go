@@ -13,7 +13,7 @@ import (
 	"holdfast/xen/testbed/netns"
 )
 
-// TestBell: it rings for what the guest sends, once however much that is, and also when its card was down meanwhile.
+// TestBell: it rings for what the guest sends, once however much that is, and also when its NIC was down meanwhile.
 func TestBell(t *testing.T) {
 	netns.Need(t)
 	host := netns.Host(t, "hf-bell")

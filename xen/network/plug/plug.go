@@ -31,9 +31,9 @@ import (
 	"holdfast/xen/network/plug/thinning"
 )
 
-// Plug is the plug of one network card. Its orders may come from several goroutines.
+// Plug is the plug of one NIC. Its orders may come from several goroutines.
 type Plug struct {
-	nic   string           // the card's end in dom0
+	nic   string           // the NIC's end in dom0
 	index int              // of that
 	guest net.HardwareAddr // the guest's own end
 	queue netlink.Link
@@ -50,7 +50,7 @@ type Plug struct {
 
 	bypass    *bypass // nil until the first lease; a change needs both locks
 	leaseEnd  time.Time
-	gone      bool // the card was unplugged, as an emulated one is by a guest with PV drivers
+	gone      bool // the NIC was unplugged, as an emulated one is by a guest with PV drivers
 	earlyMark bool // see releaseWaiting
 	filters   sync.Mutex
 	switching worker.Queue // switches the bell
@@ -59,7 +59,7 @@ type Plug struct {
 	thinningWanted bool
 }
 
-// Insert puts a plug between a guest's card and the rest of the network; what the guest says waits from then on. An earlier
+// Insert puts a plug between a guest's NIC and the rest of the network; what the guest says waits from then on. An earlier
 // one in its place goes on as it is. guest is the address of the guest's own end.
 func Insert(nic string, guest net.HardwareAddr) (*Plug, error) {
 	p := &Plug{nic: nic, guest: guest}
@@ -231,7 +231,7 @@ func (p *Plug) Shut() error {
 	return p.withoutLease("shut", func() error { return netlink.LinkSetDown(p.queue) })
 }
 
-// Remove takes the plug away. The card may be gone, or go on without it.
+// Remove takes the plug away. The NIC may be gone, or go on without it.
 func (p *Plug) Remove() error {
 	defer p.hangUp()
 	if guest, err := netlink.LinkByName(p.nic); err == nil {
@@ -245,7 +245,7 @@ func (p *Plug) Remove() error {
 	return nil
 }
 
-// Sweep removes the queues of all cards of a domain that is gone, also of cards that were gone before anybody could say so.
+// Sweep removes the queues of all NICs of a domain that is gone, also of NICs that were gone before anybody could say so.
 func Sweep(domain string) error {
 	links, err := netdev.List()
 	if err != nil {

@@ -24,7 +24,7 @@ func (p *Plug) ThinAcks(on bool) error {
 		var err error
 		if thinner, err = thinning.New(p.index, p.queue.Attrs().Index); err != nil { // marks and releases do not wait for this
 			if _, missing := netlink.LinkByIndex(p.index); errors.As(missing, &netlink.LinkNotFoundError{}) {
-				return nil // the card was unplugged
+				return nil // the NIC was unplugged
 			}
 			return fmt.Errorf("plug of %s: %w", p.nic, err)
 		}

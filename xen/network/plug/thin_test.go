@@ -179,7 +179,7 @@ func TestAnAckThatIsWithheldDuringAMarkRingsTheBell(t *testing.T) {
 func TestALeaseDeliversAWithheldAck(t *testing.T) {
 	withThinnedUpload(t, func(u *upload, p *Plug, _ func(func())) {
 		var err error
-		p.bypass, err = newBypass() // so that Lease leaves the card's filters alone
+		p.bypass, err = newBypass() // so that Lease leaves the NIC's filters alone
 		require.NoError(t, err)
 		require.NoError(t, p.Lease(time.Now().Add(time.Hour)))
 		u.expectAcks(5)

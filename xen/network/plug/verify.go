@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Verify reports whether the card's output bypasses the plug, because another program has removed its filter, and puts that back. An
+// Verify reports whether the NIC's output bypasses the plug, because another program has removed its filter, and puts that back. An
 // error with bypassed means that the output still does so. Verify must not be called during or after Remove.
 func (p *Plug) Verify() (bypassed bool, err error) {
 	p.filters.Lock()
@@ -23,7 +23,7 @@ func (p *Plug) Verify() (bypassed bool, err error) {
 		return false, nil
 	}
 	switch err := p.intercept(guest, false); {
-	case errors.Is(err, unix.ENODEV): // the card is gone, and its filter with it
+	case errors.Is(err, unix.ENODEV): // the NIC is gone, and its filter with it
 		return false, nil
 	case err != nil:
 		return true, fmt.Errorf("plug of %s: %w", p.nic, err)

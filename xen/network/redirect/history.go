@@ -249,7 +249,7 @@ func (t topology) returned(name string, p port) netlink.Link {
 	device := t.byName[name]
 	if len(p.PermanentMAC) > 0 && p.Switch == nil {
 		// The kernel gives its own names to whichever NIC comes first, and udev is about to replace them unless the host uses them.
-		// One of udev's names stands for a slot, and so also for a card that has replaced the old one.
+		// One of udev's names stands for a slot, and so also for a NIC that has replaced the old one.
 		kernelNames := strings.HasPrefix(name, "eth")
 		if kernelNames {
 			device = nil

@@ -12,7 +12,7 @@ import (
 	"holdfast/xen/network/tunnel"
 )
 
-// switchOf returns the own device of the Open vSwitch bridge of which a card is a port, or nil. The kernel cannot tell, because all
+// switchOf returns the own device of the Open vSwitch bridge of which a NIC is a port, or nil. The kernel cannot tell, because all
 // those bridges share one datapath.
 func switchOf(nic netlink.Link) (netlink.Link, error) {
 	config, err := openvswitch.Read()
@@ -25,7 +25,7 @@ func switchOf(nic netlink.Link) (netlink.Link, error) {
 	return nil, nil
 }
 
-// resume gives a card back to Open vSwitch. It also completes an earlier attempt.
+// resume gives a NIC back to Open vSwitch. It also completes an earlier attempt.
 func resume(nic, ownBridge netlink.Link) error {
 	if nic.Attrs().MasterIndex == ownBridge.Attrs().Index {
 		if err := netlink.LinkSetNoMaster(nic); err != nil {
@@ -35,7 +35,7 @@ func resume(nic, ownBridge netlink.Link) error {
 	return openvswitch.Resume(nic.Attrs().Name)
 }
 
-// carryOnSwitch makes the end of a tunnel a port of Open vSwitch, with the VLANs that the card has there.
+// carryOnSwitch makes the end of a tunnel a port of Open vSwitch, with the VLANs that the NIC has there.
 func carryOnSwitch(name string, t tunnel.Tunnel) error {
 	config, err := openvswitch.Read()
 	if err != nil {

@@ -3,13 +3,13 @@
 //	             this host                            the other one
 //	guest ─ card ─ bridge "hfN.Mb" ─ tunnel ═ A-link ═ tunnel ─ the guests' bridge ─ network
 //
-// The card leaves the bridge with the broken network for one of its own, so that no loop arises when that network works again. The kernel
+// The NIC leaves the bridge with the broken network for one of its own, so that no loop arises when that network works again. The kernel
 // does all of it: nothing stops when the daemon does. What the guest says has passed its plug before.
 //
-// The card's own bridge passes frames as the guest sent them, tagged or not. Where the guests' bridge filters VLANs, the far end of the tunnel is a member
-// of the card's VLANs in its place.
+// The NIC's own bridge passes frames as the guest sent them, tagged or not. Where the guests' bridge filters VLANs, the far end of the tunnel is a member
+// of the NIC's VLANs in its place.
 //
-// On Open vSwitch the card's port is suspended meanwhile, and the far end is a port with the same tag or trunks.
+// On Open vSwitch the NIC's port is suspended meanwhile, and the far end is a port with the same tag or trunks.
 //
 // Links tells when a network is broken, and puts back the ports that a bridge has lost.
 package redirect
@@ -30,7 +30,7 @@ import (
 	"holdfast/xen/network/vlan"
 )
 
-// own are the devices that belong to a card: its bridge and the tunnel's end. Their names begin as that of the card's plug does, which sweeps them away when the
+// own are the devices that belong to a NIC: its bridge and the tunnel's end. Their names begin as that of the NIC's plug does, which sweeps them away when the
 // domain is gone.
 func own(nic string) (bridge, tunnel string) {
 	name := "hf" + strings.TrimSuffix(strings.TrimPrefix(nic, "vif"), "-emu")
@@ -39,10 +39,10 @@ func own(nic string) (bridge, tunnel string) {
 
 var ownBridgeName = regexp.MustCompile(`^hf\d+\.\d+b$`)
 
-// isOwnBridge reports whether a device is a card's own bridge.
+// isOwnBridge reports whether a device is a NIC's own bridge.
 func isOwnBridge(device netlink.Link) bool { return ownBridgeName.MatchString(device.Attrs().Name) }
 
-// Home returns the device of which a card is a port, and the card's VLANs if that filters them. For a card that is led elsewhere it returns those to which
+// Home returns the device of which a NIC is a port, and the NIC's VLANs if that filters them. For a NIC that is led elsewhere it returns those to which
 // it will come back. The device is nil if there is none. For Open vSwitch it is the bridge's own device, without VLANs.
 func Home(nic string) (bridge netlink.Link, vlans vlan.Set, err error) {
 	link, err := netlink.LinkByName(nic)
@@ -50,7 +50,7 @@ func Home(nic string) (bridge netlink.Link, vlans vlan.Set, err error) {
 		return nil, nil, err
 	}
 	if link.Attrs().MasterIndex == 0 {
-		bridge, _ = switchOf(link) // it may be suspended; a routed card does not need the switch to answer
+		bridge, _ = switchOf(link) // it may be suspended; a routed NIC does not need the switch to answer
 		return bridge, nil, nil
 	}
 	if bridge, err = netlink.LinkByIndex(link.Attrs().MasterIndex); err != nil {
@@ -67,8 +67,8 @@ func Home(nic string) (bridge netlink.Link, vlans vlan.Set, err error) {
 	return bridge, vlans, err
 }
 
-// remember notes on a card's own bridge all that the way back needs, so that the kernel keeps it: the name of the bridge that the card leaves as an alias,
-// and the card's VLANs as those of the bridge device, where they have no effect.
+// remember notes on a NIC's own bridge all that the way back needs, so that the kernel keeps it: the name of the bridge that the NIC leaves as an alias,
+// and the NIC's VLANs as those of the bridge device, where they have no effect.
 func remember(ownBridge, home netlink.Link, vlans vlan.Set) error {
 	if netdev.FiltersVLANs(home) {
 		if err := netdev.SetVLANs(ownBridge, vlans); err != nil {
@@ -96,10 +96,10 @@ func vlansOn(bridge, device netlink.Link) (vlan.Set, error) {
 	return ports[device.Attrs().Index].VLANs, err
 }
 
-// Lead leads a card's traffic through a tunnel. One that is there with other ends is replaced.
+// Lead leads a NIC's traffic through a tunnel. One that is there with other ends is replaced.
 func Lead(nic string, t tunnel.Tunnel) error { return new(Links).Lead(nic, t) }
 
-// Lead is like the function Lead, and also works for a card whose Linux bridge was deleted.
+// Lead is like the function Lead, and also works for a NIC whose Linux bridge was deleted.
 func (l *Links) Lead(nic string, t tunnel.Tunnel) error {
 	moving.RLock()
 	defer moving.RUnlock()
@@ -123,7 +123,7 @@ func (l *Links) home(nic string) (netlink.Link, vlan.Set, error) {
 		return home, vlans, err
 	}
 	if _, err := netlink.LinkByIndex(p.BridgeIndex); err == nil {
-		return nil, nil, nil // somebody has taken the card off
+		return nil, nil, nil // somebody has taken the NIC off
 	}
 	filtered := p.OwnVLANs || len(p.VLANs) > 0
 	standIn := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: p.Bridge, MTU: p.MTU}, VlanFiltering: &filtered}
@@ -169,7 +169,7 @@ func (l *Links) lead(nic string, t tunnel.Tunnel) error {
 	return netlink.LinkSetMaster(link, ownBridge)
 }
 
-// Back leads a card's traffic to this host's own network again. It does nothing if it goes there.
+// Back leads a NIC's traffic to this host's own network again. It does nothing if it goes there.
 func Back(nic string) error {
 	name, end := own(nic)
 	ownBridge, err := netlink.LinkByName(name)
@@ -188,7 +188,7 @@ func Back(nic string) error {
 	return nil
 }
 
-// back makes the card, and the emulated one that belongs to it, a port of its old bridge.
+// back makes the NIC, and the emulated one that belongs to it, a port of its old bridge.
 func back(nic string, ownBridge netlink.Link) error {
 	bridge, vlans, err := remembered(ownBridge)
 	if err != nil {
@@ -198,13 +198,13 @@ func back(nic string, ownBridge netlink.Link) error {
 		return fmt.Errorf("the bridge %s is down", bridge.Attrs().Name)
 	}
 	if loses, err := losesVLANs(ownBridge, bridge); loses || err != nil {
-		return err // the card is left without a bridge, which Repair reports and ends when it can
+		return err // the NIC is left without a bridge, which Repair reports and ends when it can
 	}
 	nic = strings.TrimSuffix(nic, "-emu")
 	for _, name := range []string{nic, nic + "-emu"} {
 		link, err := netlink.LinkByName(name)
 		if err != nil {
-			continue // the guest has no such card
+			continue // the guest has no such NIC
 		}
 		if !netdev.IsLinuxBridge(bridge) {
 			if err := resume(link, ownBridge); err != nil {
@@ -217,7 +217,7 @@ func back(nic string, ownBridge netlink.Link) error {
 				return err
 			}
 		}
-		if netdev.FiltersVLANs(bridge) { // also for a card that is back: an earlier attempt may have ended here
+		if netdev.FiltersVLANs(bridge) { // also for a NIC that is back: an earlier attempt may have ended here
 			if err := netdev.SetVLANs(link, vlans); err != nil {
 				return err
 			}
@@ -226,12 +226,12 @@ func back(nic string, ownBridge netlink.Link) error {
 	return nil
 }
 
-// losesVLANs reports whether a redirected card has VLANs that its Linux bridge no longer keeps apart.
+// losesVLANs reports whether a redirected NIC has VLANs that its Linux bridge no longer keeps apart.
 func losesVLANs(ownBridge, home netlink.Link) (bool, error) {
 	if !netdev.IsLinuxBridge(home) || netdev.FiltersVLANs(home) {
 		return false, nil
 	}
-	const kernelDefault = 1 // the card's own bridge has this VLAN if remember has noted none
+	const kernelDefault = 1 // the NIC's own bridge has this VLAN if remember has noted none
 	ports, err := netdev.Ports()
 	return slices.ContainsFunc(ports[ownBridge.Attrs().Index].VLANs, func(m vlan.Member) bool { return m.ID != kernelDefault }), err
 }
@@ -277,7 +277,7 @@ func Carried() (map[uint32]bool, error) {
 // Carry attaches the other end of a tunnel to a bridge of this host, which carries the traffic from then on.
 func Carry(bridge string, t tunnel.Tunnel) error { return CarryOn(Network{Bridge: bridge}, t) }
 
-// CarryOn is like Carry, for a card that may have VLANs.
+// CarryOn is like Carry, for a NIC that may have VLANs.
 func CarryOn(n Network, t tunnel.Tunnel) error {
 	if n.Bridge == xlcfg.Disconnected {
 		return nil

@@ -18,7 +18,7 @@ import (
 	"holdfast/xen/network/openvswitch"
 )
 
-// moving keeps a repair from taking a card back that is just being redirected. Redirections share it, and a repair never waits for it.
+// moving keeps a repair from taking a NIC back that is just being redirected. Redirections share it, and a repair never waits for it.
 var moving sync.RWMutex
 
 // Repair is the result of Links.Repair.

@@ -10,11 +10,11 @@ import (
 	"holdfast/xen/network/vlan"
 )
 
-// Network is what a guest's card is connected to.
+// Network is what a guest's NIC is connected to.
 type Network struct {
-	// Bridge is a Linux bridge, or one of Open vSwitch with the card's VLANs in xl's notation, such as br0.30.
+	// Bridge is a Linux bridge, or one of Open vSwitch with the NIC's VLANs in xl's notation, such as br0.30.
 	Bridge string
-	// VLANs are those of the card if the bridge filters VLANs; none: the bridge's default.
+	// VLANs are those of the NIC if the bridge filters VLANs; none: the bridge's default.
 	VLANs vlan.Set
 }
 

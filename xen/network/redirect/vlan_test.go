@@ -13,7 +13,7 @@ import (
 	"holdfast/xen/testbed/netns"
 )
 
-// A guest stays in its VLANs on the way over the other host and back. Its card has a vifname, and vif7.0 is its alternative name.
+// A guest stays in its VLANs on the way over the other host and back. Its NIC has a vifname, and vif7.0 is its alternative name.
 func TestDetourKeepsVLANs(t *testing.T) {
 	netns.Need(t)
 	a, b := netns.Host(t, "hf-va"), netns.Host(t, "hf-vb")

@@ -22,7 +22,7 @@ import (
 const (
 	// retryInterval is how often a drill looks at the pool, and repeats a call that failed.
 	retryInterval = time.Second
-	// resetLimit is how long a host may keep answering after the order to reset.
+	// resetLimit is how long a host may keep answering after the command to reset.
 	resetLimit = time.Minute
 	// recoveryLimit is how long the host may take to boot and be resynced.
 	recoveryLimit = time.Hour
@@ -34,7 +34,7 @@ const (
 type measurement struct {
 	*Runner
 	plan   *plan
-	began  time.Time // when the order to reset was sent
+	began  time.Time // when the command to reset was sent
 	report *v1.Drill
 	stored *v1.Drill
 	vms    map[model.VMID]*v1.Drill_Interruption

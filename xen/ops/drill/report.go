@@ -91,7 +91,7 @@ func (r *Runner) Last() *v1.Drill {
 	return report
 }
 
-// abandon returns the next order that closes a drill which an earlier daemon of this member has left running, or a zero one. It is for
+// abandon returns the next command that closes a drill which an earlier daemon of this member has left running, or a zero one. It is for
 // the loop.
 func (r *Runner) abandon() model.Command {
 	report := r.stored()

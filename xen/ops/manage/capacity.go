@@ -29,7 +29,7 @@ func (s survey) capacities(hosts model.NodeSet) map[model.NodeID]uint32 {
 	return found
 }
 
-// reserve has a plan bring the log's rules up to date before its order is submitted.
+// reserve has a plan bring the log's rules up to date before its command is submitted.
 func (m *admission) reserve(p *plan, proposal placement.Proposal) {
 	if !m.cfg.Placement.Active() {
 		return

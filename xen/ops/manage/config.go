@@ -35,7 +35,7 @@ type configCommands struct {
 // So the guest, its twin and whatever a failover boots always have the same configuration. With restart, config also stops
 // and starts the VM: see package replace.
 
-// planShowConfig answers at once, because it has no order for the engine.
+// planShowConfig answers at once, because it has no command for the engine.
 func (m *configCommands) planShowConfig(r request) (*plan, error) {
 	p, err := m.planForVM(0, "config", r.GetShowConfig().GetVm())
 	if err != nil {

@@ -58,7 +58,7 @@ func discardAdvice(vm string) string {
 	return " To drop the pending changes instead, run " + api.Command("config", vm, "--discard") + "."
 }
 
-// applyPending has a plan's order replace the VM's definition. If that is not possible, the plan starts the VM as it was and says why:
+// applyPending has a plan's command replace the VM's definition. If that is not possible, the plan starts the VM as it was and says why:
 // a VM that runs matters more than its new configuration. It must not be called in the loop.
 func (m *configCommands) applyPending(ctx context.Context, p *plan) error {
 	s, err := inLoop(m.node, func() storedConfigs { return m.storedConfigs(p.engineCommand.VM) })
@@ -87,7 +87,7 @@ func (m *configCommands) applyPending(ctx context.Context, p *plan) error {
 	return cmp.Or(err, refusal)
 }
 
-// switchOnWith puts the next definition into a plan's order, or returns why the VM cannot have it now and leaves the plan alone.
+// switchOnWith puts the next definition into a plan's command, or returns why the VM cannot have it now and leaves the plan alone.
 func (m *configCommands) switchOnWith(p *plan, change *reconfiguration) error {
 	trial := *p
 	if err := cmp.Or(m.checkEnded(change), m.admitChange(&trial, change), setDefinition(&trial.engineCommand, change.after.Definition)); err != nil {

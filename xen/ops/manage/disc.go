@@ -176,7 +176,7 @@ func (m *discCommand) checkDiscChange(p *plan, image string) error {
 	return nil
 }
 
-// writeDisc returns the order that puts an image into a VM's definition. A pending configuration gets it too: it would be void
+// writeDisc returns the command that puts an image into a VM's definition. A pending configuration gets it too: it would be void
 // otherwise, because it names the configuration that it replaces.
 func (m *discCommand) writeDisc(id model.VMID, name, image string) (command model.Command, err error) {
 	n, edit := m.node, guestconfig.Edit{Disc: &image}

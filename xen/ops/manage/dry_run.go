@@ -7,18 +7,18 @@ import (
 	"holdfast/xen/pool/cluster"
 )
 
-// Some orders are carried out by one particular host, which knows more about the VM than the log does. A dry run asks that host,
+// Some commands are carried out by one particular host, which knows more about the VM than the log does. A dry run asks that host,
 // so that it agrees with its command on every member.
 
 const methodJudge = "manage.judge"
 
-// judgement is what a host's engine has against an order.
+// judgement is what a host's engine has against a command.
 type judgement struct {
 	Code model.Code `json:"code,omitempty"`
 	Why  string     `json:"why,omitempty"`
 }
 
-// executor returns the member that would carry out a plan's order.
+// executor returns the member that would carry out a plan's command.
 func (m *runner) executor(p *plan) model.NodeID {
 	switch c := m.node.Pool().VM(p.engineCommand.VM); p.engineCommand.Kind {
 	case model.CommandLevel, model.CommandMigrate, model.CommandHandOver, model.CommandReplaceHome, model.CommandFailBack:

@@ -33,7 +33,7 @@ func (m *recoveryCommands) planFailOver(r request) (*plan, error) {
 		"Only you can know whether %s is off. If it is still running, %s then runs twice, and you must later give up one of its copies.",
 		point, p.vm, on, m.failOverDoubts(c), primary, p.vm)
 	p.explain = func(code model.Code, _ string) error { return m.explainFailOver(p, c, code, point) }
-	// A dry run of the engine's order checks this only on the host of the copy.
+	// A dry run of the engine's command checks this only on the host of the copy.
 	if r.DryRun && state.State == v1.Recovery_FIRST_COPY {
 		return nil, m.explain(p, model.CodeRecoveryCopy, "")
 	}

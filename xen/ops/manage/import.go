@@ -205,7 +205,7 @@ func (m *importCommands) planImport(r request, vm *newVM) (*plan, error) {
 	return p, nil
 }
 
-// admitStaged gives a plan the order that adds the VM, or refuses.
+// admitStaged gives a plan the command that adds the VM, or refuses.
 func (m *importCommands) admitStaged(p *plan, r request, vm *newVM) error {
 	if err := m.checkImport(vm); err != nil {
 		return err
@@ -242,7 +242,7 @@ func (m *importCommands) planStaging(p *plan, vm *newVM, staged *v1.Staged, dryR
 		answer.Staged = staged
 		return answerError{answer}
 	}
-	p.prepare = func(context.Context) error { // what the order itself needs is left to the second command
+	p.prepare = func(context.Context) error { // what the command itself needs is left to the second command
 		if err := m.createImport(vm); err != nil {
 			return err
 		}

@@ -118,7 +118,7 @@ func (m *importCommands) cleanUpImports() {
 }
 
 // settleImport keeps an import if the pool has its VM. Otherwise, with mayRemove, it removes one that nobody works on. The caller holds
-// m.mu, so no order for the import is submitted meanwhile.
+// m.mu, so no command for the import is submitted meanwhile.
 func (m *importCommands) settleImport(ctx context.Context, i staging.Import, mayRemove bool) error {
 	if !i.Unfinished() {
 		return nil
@@ -126,7 +126,7 @@ func (m *importCommands) settleImport(ctx context.Context, i staging.Import, may
 	abandoned := mayRemove && !i.Locked()
 	used, pending, err := m.importUsed(i)
 	if err == nil && abandoned && !used && !pending && i.Submitted() {
-		// An earlier daemon's order may still be in the log, undecided or not yet applied here.
+		// An earlier daemon's command may still be in the log, undecided or not yet applied here.
 		if err := m.node.CatchUp(ctx); err != nil {
 			return fmt.Errorf("find out whether the pool has added %s: %w", i.VM(), err)
 		}

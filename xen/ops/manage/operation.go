@@ -312,7 +312,7 @@ func (m *runner) plan(r request, planner planner) (*plan, error) {
 			p.engineCommand.Expect, p.renew = gen, nil
 		}
 	}
-	p.engineCommand.Within = max(p.engineCommand.Within, r.patience()) // a planner may know that its order takes longer
+	p.engineCommand.Within = max(p.engineCommand.Within, r.patience()) // a planner may know that its command takes longer
 	// What is already in the way is reported before anything is begun, and to callers who will not hear the engine's answer.
 	needsPrecheck := r.DryRun || r.NoWait || p.begin != nil || p.supersedes != nil
 	if p.local || !needsPrecheck {

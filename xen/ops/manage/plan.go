@@ -17,7 +17,7 @@ import (
 	"holdfast/xen/pool/operations"
 )
 
-// plan is what a command means: one order for the engine, the optional steps around it, and the words for the operator.
+// plan is what a command means: one command for the engine, the optional steps around it, and the words for the operator.
 type plan struct {
 	engineCommand model.Command
 	// unconditional says that the request's Expect is only checked when it is planned, and that UntilBoot does not apply.
@@ -64,16 +64,16 @@ type plan struct {
 	// percent is how far run is, and holds nil until that has said. The runner sets it, because planners copy plans.
 	percent *atomic.Pointer[uint32]
 
-	// begin comes first, and a caller that does not wait for the answer still waits for it. undo reverts it if the order is
+	// begin comes first, and a caller that does not wait for the answer still waits for it. undo reverts it if the command is
 	// refused, and must not step the engine. Both return at once, and call done in the loop.
 	begin func(done func(error))
 	undo  func(done func())
-	// prepare comes before the order is submitted. It runs outside the loop, and may take long.
+	// prepare comes before the command is submitted. It runs outside the loop, and may take long.
 	prepare func(context.Context) error
 	// renew points the order at the VM's current generation: after prepare, and whenever the engine finds it stale. It returns
 	// false if the order no longer applies.
 	renew func(*model.Command) bool
-	// followUp comes after the order is done and before the answer. It runs outside the loop.
+	// followUp comes after the command is done and before the answer. It runs outside the loop.
 	followUp func(context.Context) error
 	// run takes the place of the order and of followUp, for long work on this host. It runs outside the loop, and can be cancelled
 	// until it calls record.Commit. Any error but an answerError means that the operation has failed.
@@ -100,7 +100,7 @@ func (p *plan) alsoPrepare(step func(context.Context) error) {
 	}
 }
 
-// precheck refuses a plan whose order the engine could not carry out right now.
+// precheck refuses a plan whose command the engine could not carry out right now.
 func (m *core) precheck(p *plan) error {
 	code, why := m.node.Judge(&p.engineCommand)
 	// Judge takes this member for the proposer, but a change of level is proposed by the VM's host. That objection comes last.

@@ -88,7 +88,7 @@ func (m *protectCommands) checkCandidate(p *plan, c *candidate, boot bool) error
 	return nil
 }
 
-// setDefinition has an order store a VM's definition, and tell the engine the size of its disks.
+// setDefinition has a command store a VM's definition, and tell the engine the size of its disks.
 func setDefinition(command *model.Command, definition hypervisor.Definition) error {
 	text, err := json.Marshal(definition)
 	command.Number, command.Data = node.DocumentDefinition, string(text)

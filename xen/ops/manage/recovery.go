@@ -98,13 +98,13 @@ func (m *recoveryCommands) planTestRecovery(r request) (*plan, error) {
 		}
 		return m.explainRecoveryHost(p, c, code)
 	}
-	if !m.heard().Has(c.Recovery) { // the order would wait for the whole of testPatience
+	if !m.heard().Has(c.Recovery) { // the command would wait for the whole of testPatience
 		return nil, m.explain(p, model.CodeNoAnswer, "")
 	}
 	return p, nil
 }
 
-// explainRecoveryHost words the refusals of an order that the host of the recovery copy carries out, or returns nil.
+// explainRecoveryHost words the refusals of a command that the host of the recovery copy carries out, or returns nil.
 func (m *recoveryCommands) explainRecoveryHost(p *plan, c *pool.Config, code model.Code) error {
 	on := m.node.MemberName(c.Recovery)
 	switch {

@@ -116,7 +116,7 @@ func (m *core) catchingUp() bool {
 	return !m.node.CanVote() || !m.node.Pool().Members().All().Has(m.node.Self())
 }
 
-// explain says why the engine refuses a plan's order, and which command helps. why is the engine's own reason.
+// explain says why the engine refuses a plan's command, and which command helps. why is the engine's own reason.
 func (m *core) explain(p *plan, code model.Code, why string) error {
 	if p.explain != nil {
 		if err := p.explain(code, why); err != nil {
@@ -192,7 +192,7 @@ func (m *core) explain(p *plan, code model.Code, why string) error {
 	return refuse(code, text, next).about(vm, member)
 }
 
-// needsAnotherCommand reports whether the engine will refuse an order until an operator does something else, although its code is
+// needsAnotherCommand reports whether the engine will refuse a command until an operator does something else, although its code is
 // temporary.
 func (m *core) needsAnotherCommand(command *model.Command, code model.Code) bool {
 	c, leaving := m.node.Pool().VM(command.VM), m.node.Members().Leaving

@@ -12,7 +12,7 @@ import (
 	"holdfast/xen/vm/guest"
 )
 
-// planStop plans to switch a VM off. The time that its guest is allowed goes into the control log before the order does, so that
+// planStop plans to switch a VM off. The time that its guest is allowed goes into the control log before the command does, so that
 // its host has it even after a restart of the daemon. If the guest is already shutting down, a command with a time replaces the
 // time that is left.
 func (m *powerCommands) planStop(r request) (*plan, error) {

@@ -22,7 +22,7 @@ type reverter struct {
 //
 //	maintain ─► its guests move ─► stop, for those that cannot ─► the machine boots ─► resume, start
 //
-// What has to be reverted goes into the control log before the order does.
+// What has to be reverted goes into the control log before the command does.
 
 // untilBoot is a member's document with what it reverts when its machine has booted.
 type untilBoot struct {
@@ -54,7 +54,7 @@ func (m *reverter) expectShutdown(r request) {
 	}
 }
 
-// revertAfterBoot has a plan's order be reverted when this machine has booted.
+// revertAfterBoot has a plan's command be reverted when this machine has booted.
 func (m *reverter) revertAfterBoot(p *plan) error {
 	command := p.engineCommand
 	maintain := command.Kind == model.CommandMaintain && command.Node == m.node.Self()
@@ -86,10 +86,10 @@ func (m *reverter) changeUntilBoot(ctx context.Context, change func(*untilBoot))
 	return nil
 }
 
-// decidedWithin is how long after it was recorded in the document an order has certainly been decided.
+// decidedWithin is how long after it was recorded in the document a command has certainly been decided.
 const decidedWithin = time.Minute
 
-// afterBoot returns the next order that reverts something because the machine has booted, or a zero one. Before the boot, its
+// afterBoot returns the next command that reverts something because the machine has booted, or a zero one. Before the boot, its
 // orders drop from the document what an operator has reverted already.
 func (m *reverter) afterBoot() model.Command {
 	u, self, state := m.untilBoot(), m.node.Self(), m.node.Pool()

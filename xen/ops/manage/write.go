@@ -7,7 +7,7 @@ import (
 	"holdfast/engine/pool"
 )
 
-// write returns the order that changes one document, as the pool has it now. It runs in the loop, and again whenever another command
+// write returns the command that changes one document, as the pool has it now. It runs in the loop, and again whenever another command
 // has changed the document first.
 type write func() (model.Command, error)
 

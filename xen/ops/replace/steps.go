@@ -45,7 +45,7 @@ func (r *run) perform(ctx context.Context, now *moment) (err error) {
 	case start:
 		err = r.startAgain(ctx)
 	default:
-		// A cancellation must not overtake an order. Whoever has cancelled would not know of the restart or the stop that follows.
+		// A cancellation must not overtake a command. Whoever has cancelled would not know of the restart or the stop that follows.
 		err = r.node.Commit(r.node.Context(), now.command)
 	}
 	if err != nil {
@@ -166,7 +166,7 @@ func (r *run) keepPresent(ctx context.Context) error {
 	return nil
 }
 
-// decide notes that the pool may have decided, unless the order has certainly lost against another one.
+// decide notes that the pool may have decided, unless the command has certainly lost against another one.
 func (r *run) decide(ctx context.Context, now *moment) error {
 	err := r.node.Commit(ctx, now.command)
 	if !errors.Is(err, node.ErrConflict) {

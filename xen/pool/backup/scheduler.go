@@ -110,7 +110,7 @@ func (s *Scheduler) Run() {
 	}
 }
 
-// check begins the backups that are due, and returns the orders that record which schedules are on. Every member writes those, so
+// check begins the backups that are due, and returns the commands that record which schedules are on. Every member writes those, so
 // that a backup becomes overdue also on a host that is down.
 func (s *Scheduler) check() (commands []model.Command) {
 	n := s.node

@@ -84,7 +84,7 @@ func Read(n *node.Node, vm model.VMID) (c Catalogue) {
 	return c
 }
 
-// Write returns the order that replaces a VM's catalogue.
+// Write returns the command that replaces a VM's catalogue.
 func Write(n *node.Node, vm model.VMID, c Catalogue) (model.Command, error) {
 	command := n.Write(Key(vm), c)
 	growth := len(command.Data) - len(n.Document(Key(vm)).Data)

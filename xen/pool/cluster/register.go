@@ -13,8 +13,8 @@ import (
 // CheckInterval is how often a member checks that what the pool knows of it is still true.
 const CheckInterval = 5 * time.Second
 
-// OnRegister adds a source of orders that this member submits on its own, once the pool's log describes it correctly. next is called in the
-// loop, until it returns a zero order, and again every CheckInterval.
+// OnRegister adds a source of commands that this member submits on its own, once the pool's log describes it correctly. next is called in the
+// loop, until it returns a zero command, and again every CheckInterval.
 func (c *Cluster) OnRegister(next func() model.Command) { c.pending = append(c.pending, next) }
 
 // SetRelease sets the software and processor that this host publishes in the pool's log.
@@ -60,8 +60,8 @@ func (c *Cluster) wakeRegister() {
 	}
 }
 
-// nextCommand returns the order for the first thing that the pool's log lacks: this member's addresses and release, the founder's
-// invitations, the members that have left and still vote. It returns a zero order if nothing is missing.
+// nextCommand returns the command for the first thing that the pool's log lacks: this member's addresses and release, the founder's
+// invitations, the members that have left and still vote. It returns a zero command if nothing is missing.
 func (c *Cluster) nextCommand() model.Command {
 	n := c.node
 	if !n.Pool().Members().All().Has(n.Self()) {

@@ -67,7 +67,7 @@ func find(list []Held, vm model.VMID) (Held, bool) {
 	return Held{}, false
 }
 
-// heldPublication returns the order that brings this host's list up to date, or the zero order.
+// heldPublication returns the command that brings this host's list up to date, or the zero command.
 func (k *Keeper) heldPublication() model.Command {
 	if !k.node.Decides() { // without quorum the log may be behind
 		return model.Command{}

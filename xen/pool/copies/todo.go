@@ -100,7 +100,7 @@ func (k *Keeper) forgetDeleted() {
 	}
 }
 
-// publication returns the order that brings this host's list in the log up to date, or the zero order. It is for the loop.
+// publication returns the command that brings this host's list in the log up to date, or the zero command. It is for the loop.
 func (k *Keeper) publication() model.Command {
 	if !k.node.Decides() { // without quorum the log may be behind
 		return model.Command{}

@@ -71,7 +71,7 @@ func (c *Change) places(host model.NodeID) string {
 
 func (c *Change) hasNewest(d Device) bool { return d.Host == c.Newest && !d.Former }
 
-// Outdated returns why an order that adds a VM may boot outdated data of a dropped one, or "".
+// Outdated returns why a command that adds a VM may boot outdated data of a dropped one, or "".
 func (t *Tracker) Outdated(command *model.Command) string {
 	create := pool.Change{Kind: pool.KindCreate, VM: command.VM, Homes: model.Nodes(command.Node), Number: command.Number, Data: command.Data}
 	uses := t.node.Pool().Acquired(&create)

@@ -210,7 +210,7 @@ func (t *Tracker) announce() {
 	t.announced = open
 }
 
-// nextWrite returns the order that brings the pool's document up to date. If it is up to date, nextWrite returns a zero order, and
+// nextWrite returns the command that brings the pool's document up to date. If it is up to date, nextWrite returns a zero command, and
 // removes from the file what has been published.
 func (t *Tracker) nextWrite() model.Command {
 	if len(t.all()) == 0 || !t.node.Decides() {

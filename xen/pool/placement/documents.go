@@ -54,7 +54,7 @@ func (c *Controller) tooNew() bool {
 	return c.decoded.Format > format
 }
 
-// Store returns the order that replaces the policies, or why the log cannot hold them.
+// Store returns the command that replaces the policies, or why the log cannot hold them.
 func (c *Controller) Store(p *policyfile.Policies) (model.Command, error) {
 	command := c.node.Write(policiesKey, policiesDocument{format, *p})
 	if c.tooNew() {
@@ -78,7 +78,7 @@ func (c *Controller) published(id model.NodeID) (d hostDocument) {
 	return d
 }
 
-// publish returns the order that updates this host's document, or a zero order.
+// publish returns the command that updates this host's document, or a zero command.
 func (c *Controller) publish() model.Command {
 	self, inv := c.node.Self(), c.cfg.Inventory
 	stored := c.published(self)

@@ -74,7 +74,7 @@ func (c *Controller) Run() {
 	}
 }
 
-// nextCommand returns what this member has to write on its own, or a zero order.
+// nextCommand returns what this member has to write on its own, or a zero command.
 func (c *Controller) nextCommand() model.Command {
 	c.updateLimits()
 	c.node.SetRehomeAfter(settings.Read(c.node).MoveCopyAfter)

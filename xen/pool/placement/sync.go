@@ -42,7 +42,7 @@ func (c *Controller) raiseCapacity(ctx context.Context, id model.NodeID, mib uin
 	})
 }
 
-// commitAll commits the orders that next returns in the loop, until it returns a zero one. It is not for the loop.
+// commitAll commits the commands that next returns in the loop, until it returns a zero one. It is not for the loop.
 func (c *Controller) commitAll(ctx context.Context, next func() model.Command) error {
 	for {
 		var command model.Command
@@ -59,7 +59,7 @@ func (c *Controller) commitAll(ctx context.Context, next func() model.Command) e
 	}
 }
 
-// nextStatement returns the first statement that the log lacks, or a zero order. Each is computed from the newest state, so that two
+// nextStatement returns the first statement that the log lacks, or a zero command. Each is computed from the newest state, so that two
 // members which do this at once agree.
 func (c *Controller) nextStatement(p Proposal) model.Command {
 	if !c.Active() || c.tooNew() {

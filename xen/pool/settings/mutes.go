@@ -59,7 +59,7 @@ func (m Mute) inEffect(now time.Time) bool {
 	return m.Until.After(now) && !m.From.After(now.Add(clockTolerance))
 }
 
-// MuteCommand returns the order that replaces the mute of the same name and kind. One whose Until is not after now only removes it.
+// MuteCommand returns the command that replaces the mute of the same name and kind. One whose Until is not after now only removes it.
 func MuteCommand(n *node.Node, m Mute, now time.Time) (model.Command, error) {
 	var d mutesDocument
 	if n.Read(MutesKey, &d); d.Format > format {

@@ -1,7 +1,7 @@
 // Package settings stores the settings that are the same on all members, and the mutes of notifications. Both are documents in the
 // pool's log, so a member without quorum still has its own copy.
 //
-// Package setting declares them. This one checks changes, and returns the orders that store them. It has no state and acts on no setting.
+// Package setting declares them. This one checks changes, and returns the commands that store them. It has no state and acts on no setting.
 // Functions that take a node must be called in its loop, unless they say otherwise.
 package settings
 
@@ -140,7 +140,7 @@ func show(set map[string]string) (values map[string]string, customized []string)
 	return values, customized
 }
 
-// Change returns the order that changes some keys together, and the settings that result. Its error contains no secret.
+// Change returns the command that changes some keys together, and the settings that result. Its error contains no secret.
 func Change(n *node.Node, changes map[string]string) (model.Command, Values, error) {
 	d := stored(n)
 	if d.Format > format {

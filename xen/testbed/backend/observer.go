@@ -124,7 +124,7 @@ func (o *observer) notice(by model.NodeID, n model.Notice) {
 	o.notices = append(o.notices, sim.Notice{At: o.now(), Member: by, Notice: n})
 }
 
-// refusedSince reports whether a member's engine has refused an order since a time.
+// refusedSince reports whether a member's engine has refused a command since a time.
 func (o *observer) refusedSince(by model.NodeID, since model.Time) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()

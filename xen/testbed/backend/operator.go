@@ -32,7 +32,7 @@ var administrator = api.Principal{Name: "script", Role: api.Admin}
 
 var methods = map[faults.Move]v1.Migration_Method{faults.MoveLive: v1.Migration_LIVE, faults.MoveShutdown: v1.Migration_SHUTDOWN}
 
-// request is an order for the operators' API.
+// request is a command for the operators' API.
 type request struct {
 	*v1.DoRequest
 	at    *member // who is asked; nil: the first that can reach the pool
@@ -118,7 +118,7 @@ func (p *pool) task(f *faults.Fault, m *member, v *vm) error {
 	return nil
 }
 
-// setMTBF sets a component's threshold. A machine that has not joined has no components in the pool, so that order is refused.
+// setMTBF sets a component's threshold. A machine that has not joined has no components in the pool, so that command is refused.
 func (p *pool) setMTBF(f *faults.Fault, m *member, v *vm) {
 	o := scenarios.RuleOf(f)
 	if o.Within = persistent * time.Second; f.Part != faults.PartVM {
@@ -136,7 +136,7 @@ func (p *pool) setMTBF(f *faults.Fault, m *member, v *vm) {
 	p.ask(o, m)
 }
 
-// ask gives the engine an order that the operators' API does not have, in the background.
+// ask gives the engine a command that the operators' API does not have, in the background.
 func (p *pool) ask(o model.Command, about *member) {
 	p.goroutines.Go(func() {
 		if at, err := p.connect(nil, about); err == nil {
@@ -180,7 +180,7 @@ type connection struct {
 	daemon *daemon.Daemon
 }
 
-// connect waits for a given member's daemon, or else finds one that can reach the pool and is not the one that an order is about.
+// connect waits for a given member's daemon, or else finds one that can reach the pool and is not the one that a command is about.
 func (p *pool) connect(at, about *member) (connection, error) {
 	found, began := make(chan connection, 1), p.Now()
 	p.waitUntil(func() bool {
@@ -202,7 +202,7 @@ func (p *pool) connect(at, about *member) (connection, error) {
 	}
 }
 
-// give gives an order and returns its answer, or nil if there is none. It blocks. Whether the order had its effect is for the
+// give gives a command and returns its answer, or nil if there is none. It blocks. Whether the command had its effect is for the
 // script's expectations to judge.
 func (p *pool) give(r request) *v1.DoResponse {
 	answer, err := p.do(r)
@@ -227,7 +227,7 @@ func (p *pool) do(r request) (*v1.DoResponse, error) {
 	return answer, err
 }
 
-// send gives an order. One that is confirmed also needs the revision that the operator has seen. If another order of the same
+// send gives a command. One that is confirmed also needs the revision that the operator has seen. If another order of the same
 // instant has changed that, the operator looks again, as the refusal advises: a script has no revisions.
 func (p *pool) send(operators api.Member, r request) (*v1.DoResponse, error) {
 	if r.vm == nil || r.Confirm == "" {
@@ -250,7 +250,7 @@ func (p *pool) send(operators api.Member, r request) (*v1.DoResponse, error) {
 	}
 }
 
-// refused notes that a daemon refused an order without asking its engine.
+// refused notes that a daemon refused a command without asking its engine.
 func (p *pool) refused(r request, by *member, why string) {
 	n := model.Notice{Kind: model.NoticeRefused, Detail: why}
 	if r.vm != nil {

@@ -11,7 +11,7 @@ import (
 // recoveryTestTime is how long the guest of a recovery test runs. It has booted and checked its disk by then.
 const recoveryTestTime = 700 * time.Millisecond
 
-// submitRecovery gives an order about a VM's recovery copy in the background.
+// submitRecovery gives a command about a VM's recovery copy in the background.
 func (p *pool) submitRecovery(f *faults.Fault, m *member, v *vm) {
 	r, aboutVM := request{DoRequest: &v1.DoRequest{}, vm: v, at: m}, &v1.AboutVM{Vm: v.Name}
 	switch f.Kind {
@@ -49,7 +49,7 @@ func addRecovery(v *vm, on *member, target time.Duration) request {
 	}}}
 }
 
-// cover gives a VM that has just been protected the recovery copy that its script declares. The order is repeated until a daemon answers.
+// cover gives a VM that has just been protected the recovery copy that its script declares. The command is repeated until a daemon answers.
 func (p *pool) cover(v *vm) {
 	for v.Recovery != "" && p.give(addRecovery(v, p.memberNamed(v.Recovery), v.Target)) == nil && sleep(p.ctx, retryEvery) {
 	}

@@ -290,7 +290,7 @@ func ports(t testing.TB, n int) (addresses []string) {
 	return addresses
 }
 
-// Start starts the daemon, and returns when it takes orders.
+// Start starts the daemon, and returns when it takes commands.
 func (m *Member) Start() {
 	m.t.Helper()
 	if m.process != nil {
@@ -320,7 +320,7 @@ func (m *Member) Fails() error {
 	return nil
 }
 
-// begin starts a daemon in this process. ready is closed when it takes orders.
+// begin starts a daemon in this process. ready is closed when it takes commands.
 func (m *Member) begin() (ready chan struct{}) {
 	ctx, stop := context.WithCancelCause(context.Background())
 	m.stop, m.done = stop, make(chan error, 1)
@@ -379,7 +379,7 @@ func (m *Member) config() daemon.Config {
 	return cfg
 }
 
-// serve lets operators reach the daemon as soon as it takes orders.
+// serve lets operators reach the daemon as soon as it takes commands.
 func (m *Member) serve(ctx context.Context, cfg *daemon.Config, stop context.CancelCauseFunc, ready func(*daemon.Daemon)) {
 	log := cfg.Log
 	cfg.Started = func(d *daemon.Daemon) {

@@ -105,7 +105,7 @@ func (d *Domain) end() {
 	d.nic.close()
 }
 
-// Serve counts one request, and says the count through the card. answer is called when that leaves the host, and must not block.
+// Serve counts one request, and says the count through the NIC. answer is called when that leaves the host, and must not block.
 func (d *Domain) Serve(answer func(uint64)) {
 	d.nic.mirrored(answer)
 	d.mu.Lock()
@@ -191,7 +191,7 @@ func (d *Domain) Remember(m hypervisor.Memory) error {
 
 // Run lets it run.
 func (d *Domain) Run() error {
-	err := d.unpause()
+	err := d.start()
 	if err == nil && d.host.fail(Living) != nil {
 		d.end()
 		d.host.tell()
@@ -199,7 +199,7 @@ func (d *Domain) Run() error {
 	return err
 }
 
-func (d *Domain) unpause() error {
+func (d *Domain) start() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.gone {
@@ -254,7 +254,7 @@ func (d *Domain) Traits() (hypervisor.Traits, error) {
 // SetHardware changes the devices of a running domain, as an administrator does with the toolstack.
 func (d *Domain) SetHardware(h hypervisor.Hardware) { d.hardware.Store(&h) }
 
-// NICs returns its one network card. What it says waits from now on.
+// NICs returns its one NIC. What it says waits from now on.
 func (d *Domain) NICs() ([]hypervisor.NIC, error) {
 	return []hypervisor.NIC{d.nic}, errors.Join(d.nic.Hold(), d.host.fail(Plugging))
 }

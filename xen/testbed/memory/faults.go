@@ -21,7 +21,7 @@ const (
 	Balking    Operation = "balk"    // a guest, which does not stand still however long one waits
 	Breaking   Operation = "break"   // a guest, whose device model is found dead when it is asked for a checkpoint
 	Ending     Operation = "end"     // a guest, which does not heed that it is to power itself off
-	Plugging   Operation = "plug"    // a guest's cards, one of which holds its output already
+	Plugging   Operation = "plug"    // a guest's NICs, one of which holds its output already
 	Telling    Operation = "tell"    // of what is remembered, which takes a while
 
 	Writing     Operation = "write"     // pages into a twin

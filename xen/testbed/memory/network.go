@@ -29,7 +29,7 @@ type Network struct {
 	carriers sync.Map
 	// asked are questions that hosts of twins hear, by the guest's name.
 	asked map[string]*questions
-	// voices are the cards on which guests spoke last, by the guest's name.
+	// voices are the NICs on which guests spoke last, by the guest's name.
 	voices map[string]*NIC
 	// repeated is how many of them were asked again.
 	alert    atomic.Bool
@@ -93,7 +93,7 @@ func (n *Network) Count(ctx context.Context, guest string) (uint64, error) {
 	}
 }
 
-// NIC is a guest's network card. Its plug holds two marks, like that of package plug.
+// NIC is a guest's NIC. Its plug holds two marks, like that of package plug.
 type NIC struct {
 	lease lease
 
@@ -133,7 +133,7 @@ func (n *Network) hears(c *NIC) {
 	n.voices[c.guest] = c
 }
 
-// connected reports whether there is a way between the card and the network.
+// connected reports whether there is a way between the NIC and the network.
 func (c *NIC) connected() bool {
 	led := c.led.Load()
 	if led == nil {
@@ -378,7 +378,7 @@ func (c *NIC) Alert(on bool) error {
 	return nil
 }
 
-// Alert reports whether the card of a twin was told last that its guest's host may be lost.
+// Alert reports whether the NIC of a twin was told last that its guest's host may be lost.
 func (n *Network) Alert() bool { return n.alert.Load() }
 
 // Repeat asks the rest again, and tells counts again.

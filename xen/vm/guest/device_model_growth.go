@@ -49,14 +49,14 @@ func (g *growth) record(excess float64) {
 
 func (g *growth) hasGrown() bool { return g.first != nil && g.excess-*g.first >= leastGrowth }
 
-// remedy returns the order for an attempt that is due.
+// remedy returns the command for an attempt that is due.
 func (g *growth) remedy(now time.Time, urgent bool) model.Command {
 	// Attempts pause while the VM has one copy, for example. After that, the reason for the refusals may be gone.
 	refusedRecently := now.Before(g.nextAttempt.Add(retryInterval))
 	if urgent && g.refusals >= mostRefusals && refusedRecently {
 		return model.Command{Kind: model.CommandLevel, Level: model.LevelHA}
 	}
-	// With the default method, the guest could be shut down if it left level ft while the order waits.
+	// With the default method, the guest could be shut down if it left level ft while the command waits.
 	return model.Command{Kind: model.CommandMigrate, Move: model.MoveLive}
 }
 

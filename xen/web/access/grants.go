@@ -151,7 +151,7 @@ func (g *grants) origins() originsDocument {
 	return d
 }
 
-// storeOrigins returns the order that has to come before a change of the grants, if one is needed. It runs in the loop.
+// storeOrigins returns the command that has to come before a change of the grants, if one is needed. It runs in the loop.
 func (m *Manager) storeOrigins() (order model.Command, needed bool) {
 	g := readGrants(m.node.Pool())
 	present := g.origins()

@@ -24,7 +24,7 @@ import (
 //
 //	viewer, operator, admin with a bearer credential · the same in a browser · no log-in · revoked bearer, revoked browser
 //
-// y: admitted. n: refused with 403. r: refused by the order's planner, for lack of the role. -: refused with 401.
+// y: admitted. n: refused with 403. r: refused by the command's planner, for lack of the role. -: refused with 401.
 // A request from a foreign origin must get 403 everywhere, even with an administrator's cookie or credential.
 const (
 	everybody      = "yyy yyy y yy"
@@ -41,7 +41,7 @@ var routes = map[string]string{
 	"/holdfast.v1.Pool/Status": viewers,
 	"/holdfast.v1.Pool/Events": viewers,
 	"/holdfast.v1.Pool/Wait":   viewers,
-	"/holdfast.v1.Pool/Do":     operatorsShell, // without an order; see orders
+	"/holdfast.v1.Pool/Do":     operatorsShell, // without a command; see orders
 	"/holdfast.v1.Pool/Invite": adminsShell,
 	"/holdfast.v1.Pool/Halt":   adminsShell,
 	"/holdfast.v1.Pool/GoOn":   adminsShell,

@@ -96,7 +96,7 @@ func (k *kernel) attach(program *ebpf.Program, device int) error {
 	return nil
 }
 
-// inject makes a frame arrive at the card as if the guest had just sent it. A socket could only send it in the other direction.
+// inject makes a frame arrive at the NIC as if the guest had just sent it. A socket could only send it in the other direction.
 func (k *kernel) inject(frame []byte) error {
 	result, err := k.injector.Run(&ebpf.RunOptions{Data: frame})
 	if err == nil && result != 0 {

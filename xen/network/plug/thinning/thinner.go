@@ -5,7 +5,7 @@ import (
 	"log/slog"
 )
 
-// Thinner thins the ACKs on one network card. Its methods accompany the commands of the card's plug, and are not safe for concurrent use.
+// Thinner thins the ACKs on one NIC. Its methods accompany the commands of the NIC's plug, and are not safe for concurrent use.
 // A nil Thinner does nothing.
 type Thinner struct {
 	kernel
@@ -25,7 +25,7 @@ type burst struct {
 	span span
 }
 
-// New starts to watch for new connections. card and queue are the indices of the card's end in dom0, and of the device whose queue is the
+// New starts to watch for new connections. NIC and queue are the indices of the NIC's end in dom0, and of the device whose queue is the
 // plug. After an error, traffic flows as before.
 func New(nic, queue int) (*Thinner, error) {
 	t := &Thinner{}

@@ -316,7 +316,7 @@ func FuzzParseSYN(f *testing.F) {
 	})
 }
 
-// Packet mirroring has filters for SYNs on the same card, which come first.
+// Packet mirroring has filters for SYNs on the same NIC, which come first.
 func TestUploadsAreThinnedBesidePacketMirroring(t *testing.T) {
 	onRig(t, func(r *rig) {
 		require.NoError(t, mirroring.Tell("vif", tunnel.Tunnel{Number: 1, Here: net.IPv4(192, 0, 2, 10), There: net.IPv4(192, 0, 2, 11)}))
