@@ -16,12 +16,12 @@ import (
 	"holdfast/reports"
 	"holdfast/reports/textfile"
 	"holdfast/scenarios/campaign"
-	"holdfast/xen/lab/certify"
+	daemoncampaign "holdfast/xen/testbed/campaign"
 )
 
-var plans = certify.PlanRunner{Worker: []string{"campaign", "worker"}}
+var plans = daemoncampaign.Runner{Worker: []string{"campaign", "worker"}}
 
-func seededPlans(seed uint64) certify.PlanRunner {
+func seededPlans(seed uint64) daemoncampaign.Runner {
 	runner := plans
 	runner.Seed = seed
 	return runner
@@ -29,14 +29,14 @@ func seededPlans(seed uint64) certify.PlanRunner {
 
 func daemonCampaign() (campaign.Backend, error) { return plans, nil }
 
-func drawPlan(seed uint64) (string, error) { return plans.Draw(seed).String(), nil }
+func drawPlan(seed uint64) (string, error) { return daemoncampaign.Draw(seed).String(), nil }
 
 func planCommands() []*cobra.Command {
 	return []*cobra.Command{{Use: "worker", Hidden: true, Args: cobra.NoArgs, Run: func(*cobra.Command, []string) { plans.Work(commandInPlan) }}}
 }
 
 // commandInPlan runs a command on a machine of a plan's pool.
-func commandInPlan(ctx context.Context, on certify.PlanShell, args []string) int {
+func commandInPlan(ctx context.Context, on daemoncampaign.Shell, args []string) int {
 	root := &cobra.Command{Use: "holdfast", SilenceErrors: true, SilenceUsage: true}
 	root.AddCommand(operate.Commands(operate.Terminal{
 		In: strings.NewReader(on.Input), Out: on.Output, Err: on.Output, Now: time.Now, Dial: on.Dial, Restart: on.Restart,
@@ -55,12 +55,12 @@ func commandInPlan(ctx context.Context, on certify.PlanShell, args []string) int
 	return exitUsage
 }
 
-func readPlan(file string) (*certify.Plan, error) {
+func readPlan(file string) (*daemoncampaign.Plan, error) {
 	text, _, err := textfile.Read(file)
 	if err != nil {
 		return nil, fmt.Errorf("the plan cannot be read: %w", err)
 	}
-	return plans.Parse(file, text)
+	return daemoncampaign.Parse(file, text)
 }
 
 func (a *app) replayPlan(ctx context.Context, file string, seed uint64, trace, asJSON bool) error {
@@ -120,13 +120,13 @@ func (a *app) reducePlan(ctx context.Context, file string, f reduceFlags) error 
 // daemons returns the backend that stores each failing plan.
 func (e *exploration) daemons(ctx context.Context) (campaign.Backend, error) {
 	runner := plans
-	runner.Found = func(seed uint64, p *certify.Plan, result certify.PlanResult, trace []byte) error {
+	runner.Found = func(seed uint64, p *daemoncampaign.Plan, result daemoncampaign.Result, trace []byte) error {
 		return e.foundPlan(ctx, seed, p, result, trace)
 	}
 	return runner, nil
 }
 
-func (e *exploration) foundPlan(ctx context.Context, seed uint64, p *certify.Plan, result certify.PlanResult, trace []byte) error {
+func (e *exploration) foundPlan(ctx context.Context, seed uint64, p *daemoncampaign.Plan, result daemoncampaign.Result, trace []byte) error {
 	f := finding{backend: daemonBackend, seed: seed, outcome: result.Outcome(), rule: result.Rule, text: result.Text}
 	f.path = filepath.Join(e.plans, f.name()+reports.PlanExtension)
 	if err := e.store(f, p.Failing(&result)); err != nil {

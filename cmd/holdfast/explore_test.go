@@ -14,7 +14,7 @@ import (
 
 	"holdfast/scenarios/campaign/reduce"
 	"holdfast/scenarios/script"
-	"holdfast/xen/lab/certify"
+	daemoncampaign "holdfast/xen/testbed/campaign"
 )
 
 func TestExploreRunsNewSeeds(t *testing.T) {
@@ -48,10 +48,10 @@ func TestInterruptedExplorationKeepsItsFinding(t *testing.T) {
 	ctx, interrupt := context.WithCancel(t.Context())
 	interrupt()
 
-	require.NoError(t, e.foundPlan(ctx, 7, plans.Draw(7), certify.PlanResult{Rule: "lost", Text: "two\nlines"}, nil))
+	require.NoError(t, e.foundPlan(ctx, 7, daemoncampaign.Draw(7), daemoncampaign.Result{Rule: "lost", Text: "two\nlines"}, nil))
 	stored, err := readPlan(filepath.Join(folder, "lost-seed-7.plan"))
 	require.NoError(t, err)
-	require.Equal(t, plans.Draw(7), stored)
+	require.Equal(t, daemoncampaign.Draw(7), stored)
 	e.printFindings()
 	printed, err := os.ReadFile(output.Name())
 	require.NoError(t, err)

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast/engine/model"
+	"holdfast/xen/base/names"
 	"holdfast/xen/dom0/hypercall"
 	"holdfast/xen/member"
 	"holdfast/xen/member/link"
@@ -71,7 +72,7 @@ func (m *machine) prepare(role member.Role) error {
 			return err
 		}
 	}
-	if err := member.CheckName(m.name); err != nil {
+	if err := names.Check(m.name); err != nil {
 		return fmt.Errorf("%w. Choose one with --name", err)
 	}
 	if c.Network = m.network; role == member.Host && c.Disks.Folder == "" {
@@ -117,7 +118,7 @@ for the second host and one for the witness. Each is valid once, for an hour; ho
 			if len(args) != 1 {
 				return errors.New("init needs a name for the new pool: holdfast init POOL")
 			}
-			return member.CheckName(args[0])
+			return names.Check(args[0])
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.beginPool(cmd.Context(), &m, args[0], alone)
@@ -220,12 +221,12 @@ func (a *app) joinPool(ctx context.Context, m *machine, args []string) error {
 	if err := m.enter(ctx, i); err != nil {
 		return err
 	}
-	fmt.Fprintf(a.out, "%s is a %s of the pool %s, with %s.\n", i.Name, i.Role, i.Pool, names(i.Contacts))
+	fmt.Fprintf(a.out, "%s is a %s of the pool %s, with %s.\n", i.Name, i.Role, i.Pool, memberNames(i.Contacts))
 	return nil
 }
 
-// names lists members by their numbers.
-func names(members map[model.NodeID]link.Member) string {
+// memberNames lists members by their numbers.
+func memberNames(members map[model.NodeID]link.Member) string {
 	text := ""
 	for id := model.NodeID(1); id <= model.MaxNode; id++ {
 		if m, there := members[id]; there {

@@ -12,8 +12,8 @@ import (
 	"golang.org/x/term"
 
 	"holdfast/reports/textfile"
+	"holdfast/xen/base/password"
 	"holdfast/xen/machine/hostprep"
-	"holdfast/xen/member"
 )
 
 func (a *app) prepareHostCommand() *cobra.Command {
@@ -37,7 +37,7 @@ change the network's configuration, it says why and leaves it alone.`,
 				if options.Password, err = a.readSetupPassword(); err != nil {
 					return err
 				}
-				if err := member.CheckPassword(options.Password); err != nil {
+				if err := password.Check(options.Password); err != nil {
 					return err
 				}
 			}

@@ -12,18 +12,6 @@ import (
 	rpc "holdfast/xen/api/holdfast/v1/holdfastv1connect"
 )
 
-// GoalOf returns the function that tells from a status how far a command is, after the pool has answered it with DONE. It returns nil
-// if that answer already means the command's effect. Clients use Follow instead.
-func GoalOf(command *v1.DoRequest, answer *v1.DoResponse) func(*v1.StatusResponse) *v1.Operation {
-	return goal.Of(command, answer)
-}
-
-// CanMove reports whether a VM is moving, or its other host could take it without a resync.
-func CanMove(s *v1.StatusResponse, v *v1.VM) bool { return goal.CanMove(s, v) }
-
-// DescribeVM says in a sentence what the failure of a host would mean for a VM.
-func DescribeVM(v *v1.VM) string { return goal.Describe(v) }
-
 // Follow yields the progress of a command that was answered with DONE, and ends with its outcome or an error. It yields nothing if
 // there is nothing to wait for.
 //

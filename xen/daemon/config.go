@@ -95,7 +95,7 @@ type Config struct {
 	// RecoveryTestTime is how long the guest of a recovery test has to run to pass. 0: 30 s.
 	RecoveryTestTime time.Duration
 	// Remote overrides the address and the certificate of the console.
-	Remote Remote
+	Remote member.API
 	// Clock is the machine's wall clock. Only the expiry of snapshots depends on it.
 	Clock func() time.Time
 	Log   *slog.Logger

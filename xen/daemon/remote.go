@@ -14,10 +14,6 @@ import (
 	"holdfast/xen/web/remote"
 )
 
-// Remote overrides the address and the certificate with which this machine serves remote callers, while the pool's setting
-// remote.enabled is on.
-type Remote = member.API
-
 func (p *parts) openRemote(cfg *Config) {
 	p.access = access.New(access.Config{
 		Node: p.node, Cluster: p.cluster, Events: p.events, Pool: cfg.Pool, State: cfg.State, Clock: cfg.Clock, Patience: cfg.patience(),

@@ -31,6 +31,7 @@ import (
 
 	"holdfast/reports/check"
 	"holdfast/xen/api"
+	"holdfast/xen/api/bundle"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/api/holdfast/v1/holdfastv1connect"
 	"holdfast/xen/lab"
@@ -282,14 +283,14 @@ func (p stockPool) diagnose() {
 		require.Contains(p, out, "mail", "nobody is notified in this pool")
 	}
 	p.must("a", "rm -f /root/support.tar.gz; holdfast support /root/support.tar.gz")
-	var bundle, identity bytes.Buffer
-	for path, to := range map[string]io.Writer{"/root/support.tar.gz": &bundle, "/var/lib/holdfast/identity.json": &identity} {
+	var packed, identity bytes.Buffer
+	for path, to := range map[string]io.Writer{"/root/support.tar.gz": &packed, "/var/lib/holdfast/identity.json": &identity} {
 		_, err := p.lab.Agent(p.Context(), "a").Exec(p.Context(), agent.Command{Args: []string{"cat", path}, Out: to})
 		require.NoError(p, err)
 	}
 	key := regexp.MustCompile(`(?i)"key": ?"([^"]+)"`).FindSubmatch(identity.Bytes())
 	require.NotNil(p, key)
-	plain, err := gzip.NewReader(&bundle)
+	plain, err := gzip.NewReader(&packed)
 	require.NoError(p, err)
 	var listing []string
 	for files := tar.NewReader(plain); ; {
@@ -305,7 +306,7 @@ func (p stockPool) diagnose() {
 	}
 	p.Log(listing)
 	for _, m := range stockMembers {
-		require.Contains(p, strings.Join(listing, " "), "/"+api.SupportFolder(m)+"/")
+		require.Contains(p, strings.Join(listing, " "), "/"+bundle.Folder(m)+"/")
 	}
 }
 

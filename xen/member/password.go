@@ -9,13 +9,7 @@ import (
 	"holdfast/xen/base/password"
 )
 
-// CheckPassword returns why a text cannot be the set-up password of a machine, or nil.
-func CheckPassword(text string) error { return password.Check(text) }
-
-// HashPassword returns the form in which a machine stores its set-up password: an argon2id PHC string with a random salt.
-func HashPassword(text string) string { return password.Hash(text) }
-
-// SetupPasswordPath returns where that hash is, given the machine's configuration file.
+// SetupPasswordPath returns where the hash of a machine's set-up password is, given the machine's configuration file.
 func SetupPasswordPath(configFile string) string {
 	return filepath.Join(filepath.Dir(configFile), "setup-password")
 }

@@ -10,8 +10,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast/cmd/holdfast/internal/terminal"
-	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/base/units"
+	"holdfast/xen/disk/archive"
 )
 
 func backupCommand(t Terminal) *cobra.Command {
@@ -41,7 +42,7 @@ For regular backups, give the VM a schedule: holdfast set VM backup-to=DESTINATI
 			}
 			backup := &v1.Backup{Vm: args[0]}
 			if spillLimit != "" {
-				if backup.SpillLimitBytes, err = api.ParseSize(spillLimit); err != nil {
+				if backup.SpillLimitBytes, err = units.ParseSize(spillLimit); err != nil {
 					return fmt.Errorf("%q is not valid for --spill-limit; %w", spillLimit, err)
 				}
 			}
@@ -125,15 +126,15 @@ func (o *submission) presentConfig(ctx context.Context, vm string) (string, erro
 }
 
 // verifyBackup reads a backup that has just been written.
-func (o *submission) verifyBackup(ctx context.Context, from io.Reader) (api.Manifest, error) {
+func (o *submission) verifyBackup(ctx context.Context, from io.Reader) (archive.Manifest, error) {
 	progress := o.meter()
 	defer progress.end()
-	backup, err := api.NewArchiveReader(from)
+	backup, err := archive.NewReader(from)
 	if err == nil {
 		err = progress.extract("reading it back", backup, func(int, []byte, int64) error { return ctx.Err() })
 	}
 	if err != nil {
-		return api.Manifest{}, fmt.Errorf("it cannot be read back: %w", err)
+		return archive.Manifest{}, fmt.Errorf("it cannot be read back: %w", err)
 	}
 	return backup.Manifest, nil
 }
@@ -158,7 +159,7 @@ func (o *submission) download(ctx context.Context, r *v1.DoRequest, to io.Writer
 	answer, err := interruptible(ctx, func() (*v1.DoResponse, error) {
 		return client.Download(ctx, r, func(from io.Reader) error {
 			close(begun)
-			backup, err := api.NewArchiveReader(io.TeeReader(from, output{to}))
+			backup, err := archive.NewReader(io.TeeReader(from, output{to}))
 			if err != nil {
 				return err
 			}

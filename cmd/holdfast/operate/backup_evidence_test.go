@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 	"google.golang.org/protobuf/encoding/protojson"
 
-	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/base/units"
 	"holdfast/xen/member"
 	"holdfast/xen/testbed/daemontest"
 )
@@ -67,7 +67,7 @@ func testUnmountedDestination(t *testing.T) {
 	}
 	succeeds(t, g.W, "set", "db", "backup-to=usb", "backup-every=10s", "backup-keep=2")
 	require.True(t, awaitBackup(g.W, "a").Verified)
-	require.Regexp(t, `VERIFIED\n.*`+api.Time(backupsSeenBy(g.W, "db").Verified.AsTime())+`\n`, succeeds(t, g.W, "status", "db"))
+	require.Regexp(t, `VERIFIED\n.*`+units.Time(backupsSeenBy(g.W, "db").Verified.AsTime())+`\n`, succeeds(t, g.W, "status", "db"))
 
 	require.NoError(t, unix.Unmount(folder, unix.MNT_DETACH))
 	restart(g.A)

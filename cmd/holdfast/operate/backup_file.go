@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"holdfast/xen/api"
+	"holdfast/xen/disk/archive"
 	"holdfast/xen/hypervisor/xlcfg"
 )
 
@@ -97,7 +97,7 @@ func checkBackupOf(path, vm string, config func() (string, error), anyVM bool) e
 		return err
 	}
 	defer f.Close()
-	backup, err := api.NewArchiveReader(f)
+	backup, err := archive.NewReader(f)
 	switch {
 	case err != nil:
 		return errNotReplaced(path, "a backup")

@@ -13,6 +13,7 @@ import (
 
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/base/units"
 	"holdfast/xen/member"
 	"holdfast/xen/testbed/daemontest"
 )
@@ -69,7 +70,7 @@ func testScheduleFollowsItsVM(t *testing.T) {
 	time.Sleep(time.Minute)
 	require.Equal(t, last.Time.AsTime(), find(g.B.Status(), "db").Backups.Last.Time.AsTime())
 	out, _, _ := holdfast(t, g.B.Socket, "status", "db")
-	require.Regexp(t, `off +- +- +`+api.Time(last.Time.AsTime())+`, 2 MiB, in nas on a`, out)
+	require.Regexp(t, `off +- +- +`+units.Time(last.Time.AsTime())+`, 2 MiB, in nas on a`, out)
 
 	earlier := filesIn(t, folder, "*")
 	succeeds(t, g.W, "forget", "db", "--confirm", "db")

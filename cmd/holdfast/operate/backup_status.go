@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
-	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/base/units"
 )
 
 // withBackupNote adds the state of a VM's scheduled backups to its note.
@@ -56,14 +56,14 @@ func (a *asking) printBackups(v *v1.VM) {
 		schedule = fmt.Sprintf("every %s from %s", briefly(time.Duration(b.EverySeconds)*time.Second), b.At)
 	}
 	if b.Next != nil {
-		next = api.Time(b.Next.AsTime())
+		next = units.Time(b.Next.AsTime())
 	}
 	if l := b.Last; l != nil {
-		last = fmt.Sprintf("%s, %s, in %s on %s", api.Time(l.Time.AsTime()), api.Size(l.Bytes), l.To, l.Host)
+		last = fmt.Sprintf("%s, %s, in %s on %s", units.Time(l.Time.AsTime()), units.Size(l.Bytes), l.To, l.Host)
 	}
 	verified := "never"
 	if b.Verified != nil {
-		verified = api.Time(b.Verified.AsTime())
+		verified = units.Time(b.Verified.AsTime())
 	}
 	a.table([][]string{{"BACKUP TO", "SCHEDULE", "KEEP", "LAST", "NEXT", "VERIFIED"}, {to, schedule, keep, last, next, verified}})
 	if b.Failure != "" {

@@ -13,13 +13,14 @@ import (
 
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/disk/archive"
 	"holdfast/xen/testbed/daemontest"
 )
 
 // unpack verifies a backup, and returns its disks.
-func unpack(t *testing.T, from io.Reader) (api.Manifest, [][]byte) {
+func unpack(t *testing.T, from io.Reader) (archive.Manifest, [][]byte) {
 	t.Helper()
-	backup, err := api.NewArchiveReader(from)
+	backup, err := archive.NewReader(from)
 	require.NoError(t, err)
 	var disks [][]byte
 	for _, d := range backup.Manifest.Disks {

@@ -16,8 +16,8 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
 
-	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/base/units"
 )
 
 const configHelp = `Shows the configuration of a protected VM and its pending changes, or changes it. A change takes effect at the next
@@ -122,7 +122,7 @@ func parseBoot(field *string) func(string) error {
 // parseMiB returns a parser for an amount of memory, in which a bare number means MiB as it does in xl.cfg(5).
 func parseMiB(field **uint64) func(string) error {
 	return func(value string) error {
-		mib, err := api.ParseMemory(value)
+		mib, err := units.ParseMemory(value)
 		*field = &mib
 		return err
 	}
@@ -148,7 +148,7 @@ func parseNewDisks(change *v1.Configure, given []string) (err error) {
 		d := &v1.NewDisk{Name: name}
 		if filepath.IsAbs(value) {
 			d.Device = value
-		} else if d.Bytes, err = api.ParseSize(value); err != nil {
+		} else if d.Bytes, err = units.ParseSize(value); err != nil {
 			return fmt.Errorf("%q is not valid for --add-disk; use a size as in xvdb=20G, or a full path as in xvdb=/dev/vg/data", arg)
 		}
 		change.AddDisks = append(change.AddDisks, d)

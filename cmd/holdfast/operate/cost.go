@@ -3,8 +3,8 @@ package operate
 import (
 	"fmt"
 
-	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/base/units"
 )
 
 // printCheckpointMethod prints the method in use, or else the one that is set.
@@ -48,7 +48,7 @@ func (a *asking) printCost(v *v1.VM) {
 		{"added latency", fmt.Sprintf("%s (target: %s)", latency, target)},
 		{"pause", pause},
 		{"checkpoints", fmt.Sprintf("%.1f a second", c.CheckpointsPerSecond)},
-		{"bandwidth", api.Size(uint64(c.BytesPerSecond)) + "/s"},
+		{"bandwidth", units.Size(uint64(c.BytesPerSecond)) + "/s"},
 		{"throttled", fmt.Sprintf("%.1f %% of the time", 100*c.ThrottledShare)},
 	})
 	if c.Advice != "" {

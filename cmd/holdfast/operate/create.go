@@ -10,6 +10,7 @@ import (
 
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/base/units"
 )
 
 func createCommand(t Terminal) *cobra.Command {
@@ -64,7 +65,7 @@ the disc until a system is installed on its first disk. "holdfast config" shows 
 }
 
 func setSizes(vm *v1.CreateVM, memory string, disks []string) error {
-	mib, err := api.ParseMemory(memory)
+	mib, err := units.ParseMemory(memory)
 	if err != nil {
 		return fmt.Errorf("%q is not valid for --memory; %w", memory, err)
 	}
@@ -73,7 +74,7 @@ func setSizes(vm *v1.CreateVM, memory string, disks []string) error {
 		return errors.New("specify the size of its disk, as in --disk 20G")
 	}
 	for _, size := range disks {
-		bytes, err := api.ParseSize(size)
+		bytes, err := units.ParseSize(size)
 		if err != nil {
 			return fmt.Errorf("%q is not valid for --disk; %w", size, err)
 		}

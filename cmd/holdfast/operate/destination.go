@@ -14,6 +14,7 @@ import (
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	rpc "holdfast/xen/api/holdfast/v1/holdfastv1connect"
+	"holdfast/xen/base/units"
 )
 
 func destinationCommand(t Terminal) *cobra.Command {
@@ -97,7 +98,7 @@ func (a *asking) printDestinations(destinations []*v1.Destination) {
 		origin := map[bool]string{true: "the pool", false: "holdfast.toml"}[d.PoolWide]
 		places = append(places, []string{d.Name, cmp.Or(d.Share, d.Folder, "(a command)"), origin})
 		for _, b := range d.Backups {
-			backups = append(backups, []string{b.Vm, api.Time(b.Time.AsTime()), api.Size(b.Bytes), d.Name, b.Name, strings.Join(b.Hosts, ", ")})
+			backups = append(backups, []string{b.Vm, units.Time(b.Time.AsTime()), units.Size(b.Bytes), d.Name, b.Name, strings.Join(b.Hosts, ", ")})
 		}
 		for _, host := range slices.Sorted(maps.Keys(d.Errors)) {
 			failures = append(failures, []string{d.Name, host, d.Errors[host]})

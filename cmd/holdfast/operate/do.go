@@ -13,8 +13,8 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
 
-	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/api/refusal"
 )
 
 // submission is what all commands have that give a command.
@@ -123,7 +123,7 @@ func (o *submission) give(ctx context.Context, r *v1.DoRequest) (*v1.DoResponse,
 			continue // ask what became of it
 		case a.Code == "RUNNING" && o.presumesLoss:
 			return a, nil
-		case a.State != v1.DoResponse_REFUSED || !o.whenReady || !api.Temporary(a.Code) || a.Permanent, a.Code == "CHANGED" && r.Expect != "":
+		case a.State != v1.DoResponse_REFUSED || !o.whenReady || !refusal.IsTemporary(a.Code) || a.Permanent, a.Code == "CHANGED" && r.Expect != "":
 			return a, nil // what changed since somebody looked at it, he has to look at again
 		}
 		if a.Text != said {

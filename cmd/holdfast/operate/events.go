@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/base/units"
 )
 
 func eventsCommand(t Terminal) *cobra.Command {
@@ -48,7 +48,7 @@ about that VM or member.
 
 // moment reads a time of the past. A time of day is the last one.
 func moment(text string, now time.Time) (time.Time, error) {
-	if d, err := api.ParseDuration(text); err == nil && d >= 0 {
+	if d, err := units.ParseDuration(text); err == nil && d >= 0 {
 		return now.Add(-d), nil
 	}
 	for _, layout := range []string{"15:04", "15:04:05"} {

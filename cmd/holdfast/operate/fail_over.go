@@ -3,8 +3,8 @@ package operate
 import (
 	"github.com/spf13/cobra"
 
-	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/base/units"
 )
 
 // failOverCommand is the former name of "recovery start", which scripts may still use.
@@ -31,7 +31,7 @@ If the pool has lost its quorum with the site, the command says how to continue 
 			}
 			v := find(s, args[0])
 			if until := v.Recovery.GetCompleteUntil(); until != nil {
-				o.postscript = " It has all writes until " + api.Time(until.AsTime()) + "."
+				o.postscript = " It has all writes until " + units.Time(until.AsTime()) + "."
 			}
 			r := &v1.DoRequest{Order: &v1.DoRequest_FailOver{FailOver: &v1.AboutVM{Vm: v.Name}}, Expect: v.Revision}
 			return o.riskNow(cmd.Context(), r, v.Name, confirm)

@@ -9,6 +9,7 @@ import (
 
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/base/units"
 )
 
 func growCommand(t Terminal) *cobra.Command {
@@ -30,7 +31,7 @@ Holdfast created, specify the disk and its new size instead, or + and what to ad
 			if len(args) > 1 {
 				g.Disk = args[1]
 				size, relative := strings.CutPrefix(args[2], "+")
-				if g.Bytes, err = api.ParseSize(size); err != nil {
+				if g.Bytes, err = units.ParseSize(size); err != nil {
 					return fmt.Errorf("%q is not a valid size; %w", args[2], err)
 				}
 				// The request has the resulting size, so the disk grows only once if it has to be sent again.

@@ -11,6 +11,7 @@ import (
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	rpc "holdfast/xen/api/holdfast/v1/holdfastv1connect"
+	"holdfast/xen/base/units"
 )
 
 func hostShowCommand(t Terminal) *cobra.Command {
@@ -56,7 +57,7 @@ func (a *asking) printMachines(machines []*v1.Machine) {
 			}
 		}
 		if m.Refreshed != nil {
-			checked = api.Time(m.Refreshed.AsTime())
+			checked = units.Time(m.Refreshed.AsTime())
 		}
 		rows = append(rows, []string{m.Member, fmt.Sprint(len(m.Updates)), fmt.Sprint(security), yesOrNo(m.RebootNeeded), checked})
 		if m.RefreshProblem != "" {
@@ -78,7 +79,7 @@ func (a *asking) printMachine(m *v1.Machine) {
 	for _, d := range m.Disks {
 		health := map[v1.PhysicalDisk_Health]string{v1.PhysicalDisk_GOOD: "good", v1.PhysicalDisk_FAILING: "FAILING: " + d.Finding}[d.Health]
 		use := cmp.Or(strings.Join(d.Uses, ", "), "unused")
-		disks = append(disks, []string{d.Name, api.Size(d.Bytes), cmp.Or(d.Model, "-"), cmp.Or(d.Serial, "-"), use, cmp.Or(health, "not reported")})
+		disks = append(disks, []string{d.Name, units.Size(d.Bytes), cmp.Or(d.Model, "-"), cmp.Or(d.Serial, "-"), use, cmp.Or(health, "not reported")})
 	}
 	arrays := [][]string{{"ARRAY", "LEVEL", "USE", "DISKS", "STATE"}}
 	for _, array := range m.Arrays {

@@ -12,6 +12,7 @@ import (
 	v1 "holdfast/xen/api/holdfast/v1"
 	rpc "holdfast/xen/api/holdfast/v1/holdfastv1connect"
 	"holdfast/xen/testbed/daemontest"
+	"holdfast/xen/testbed/fakehelper"
 )
 
 func TestFailingDiskIsReplaced(t *testing.T) {
@@ -99,7 +100,7 @@ func TestRootsRightsNeedRootsPassword(t *testing.T) {
 			assert.Contains(t, give(r, "a guess").Text, "not the password of root on a")
 		}
 		require.Empty(t, p.helpers[p.B].Jobs())
-		assert.Equal(t, v1.DoResponse_DONE, give(key, daemontest.FakeRootPassword).State)
+		assert.Equal(t, v1.DoResponse_DONE, give(key, fakehelper.Password).State)
 		assert.Equal(t, []string{"add_ssh_key"}, p.helpers[p.B].Jobs())
 		assert.NotContains(t, succeeds(t, p.A, "events", "--json"), "a guess")
 	})

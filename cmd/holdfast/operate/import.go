@@ -16,6 +16,7 @@ import (
 
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/base/units"
 	"holdfast/xen/convert"
 	"holdfast/xen/hypervisor/xlcfg"
 )
@@ -193,7 +194,7 @@ func (f *importFlags) apply(vm *convert.VM) error {
 		return errors.New("the exported VM has no usable name; give it one with --name")
 	}
 	if f.memory != "" {
-		mib, err := api.ParseMemory(f.memory)
+		mib, err := units.ParseMemory(f.memory)
 		if err != nil {
 			return fmt.Errorf("%q is not valid for --memory; %w", f.memory, err)
 		}
@@ -304,9 +305,9 @@ func (o *submission) showReading(source *convert.Source) (stop func()) {
 			case <-time.After(time.Second / 4):
 			}
 			if read, total := source.Progress(); total > 0 {
-				meter.show("%s: read %s of %s  %d %%", source.Name, api.Size(uint64(read)), api.Size(uint64(total)), read*100/total)
+				meter.show("%s: read %s of %s  %d %%", source.Name, units.Size(uint64(read)), units.Size(uint64(total)), read*100/total)
 			} else {
-				meter.show("%s: read %s", source.Name, api.Size(uint64(read)))
+				meter.show("%s: read %s", source.Name, units.Size(uint64(read)))
 			}
 		}
 	}()

@@ -13,6 +13,7 @@ import (
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	rpc "holdfast/xen/api/holdfast/v1/holdfastv1connect"
+	"holdfast/xen/base/units"
 )
 
 func isoCommand(t Terminal) *cobra.Command {
@@ -40,7 +41,7 @@ func isoListCommand(t Terminal) *cobra.Command {
 			}
 			rows := [][]string{{"NAME", "SIZE", "STATE", "ON", "USED BY"}}
 			for _, d := range list.Msg.Discs {
-				rows = append(rows, []string{d.Name, api.Size(int64(d.Bytes)), discState(d), discHosts(d), strings.Join(d.Vms, ", ")})
+				rows = append(rows, []string{d.Name, units.Size(int64(d.Bytes)), discState(d), discHosts(d), strings.Join(d.Vms, ", ")})
 			}
 			a.table(rows)
 			for _, d := range list.Msg.Discs {

@@ -17,6 +17,7 @@ import (
 
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/base/units"
 )
 
 // chunksPerSecond stays below a member's limit for the requests of one user.
@@ -75,7 +76,7 @@ func (u *discUpload) run(ctx context.Context, path string) error {
 		if u.json {
 			return u.printJSON(begun)
 		}
-		fmt.Fprintf(u.Out, "Would upload %s of %s.\n", api.Size(u.size-int64(begun.Offset)), u.name)
+		fmt.Fprintf(u.Out, "Would upload %s of %s.\n", units.Size(u.size-int64(begun.Offset)), u.name)
 		return nil
 	}
 	if err := u.send(ctx, begun); err != nil {

@@ -17,7 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"holdfast/xen/api"
-	"holdfast/xen/daemon"
+	"holdfast/xen/member"
 	"holdfast/xen/testbed/daemontest"
 )
 
@@ -61,7 +61,7 @@ func (w workstation) expect(code int, text string, args ...string) string {
 func remotePool(t *testing.T) (*daemontest.Pool, func(user, role string) workstation) {
 	p := daemontest.Start(t)
 	for m, address := range map[*daemontest.Member]string{p.B: "127.0.0.1:9481", p.W: "127.0.0.1:9482"} {
-		m.Remote = daemon.Remote{Listen: address}
+		m.Remote = member.API{Listen: address}
 		m.Stop()
 		m.Start()
 	}

@@ -13,7 +13,7 @@ import (
 	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
-	"holdfast/xen/api"
+	"holdfast/xen/api/goal"
 	v1 "holdfast/xen/api/holdfast/v1"
 )
 
@@ -136,7 +136,7 @@ func (o *submission) shutDownGuests(ctx context.Context, host string, mayMove bo
 	var commands sync.WaitGroup
 	for i, v := range vms {
 		r := &v1.DoRequest{UntilBoot: true, Order: &v1.DoRequest_Stop{Stop: &v1.AboutVM{Vm: v.Name}}}
-		if mayMove && api.CanMove(status, v) && v.Level != "ft" && v.Migration != nil {
+		if mayMove && goal.CanMove(status, v) && v.Level != "ft" && v.Migration != nil {
 			r = &v1.DoRequest{Order: &v1.DoRequest_Migrate{Migrate: &v1.Migrate{Vm: v.Name, To: v.OtherCopy, Method: v1.Migration_SHUTDOWN}}}
 		}
 		requests[i] = r

@@ -22,6 +22,7 @@ import (
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/convert/exporttest"
 	"holdfast/xen/testbed/daemontest"
+	"holdfast/xen/testbed/fakehelper"
 	inmemory "holdfast/xen/testbed/memory"
 )
 
@@ -205,7 +206,7 @@ func (g *matrixPool) equip(m *daemontest.Member) {
 		powersOff <- len(domains)
 		return err
 	}
-	m.Helper = daemontest.NewFakeHelper(m.Name(), func() {}).Serve
+	m.Helper = fakehelper.New(m.Name(), func() {}).Serve
 	m.Version, m.Installed = "1.0", func(context.Context) (string, error) { return "1.1", nil }
 	m.Restart = func() {
 		g.work.Go(func() {

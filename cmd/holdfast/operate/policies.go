@@ -10,6 +10,7 @@ import (
 	"holdfast/cmd/holdfast/internal/unitflag"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/base/units"
 )
 
 func policiesCommand(t Terminal) *cobra.Command {
@@ -62,7 +63,7 @@ func (a *asking) printSites(members []*v1.Member) {
 	for _, m := range members {
 		committed := "-"
 		if m.CapacityBytes != 0 {
-			committed = api.Size(m.CommittedBytes) + " of " + api.Size(m.CapacityBytes)
+			committed = units.Size(m.CommittedBytes) + " of " + units.Size(m.CapacityBytes)
 		}
 		if m.Site != "" || m.CapacityBytes != 0 {
 			rows = append(rows, []string{m.Name, cmp.Or(m.Site, "-"), committed})

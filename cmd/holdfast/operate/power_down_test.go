@@ -17,6 +17,7 @@ import (
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/testbed/daemontest"
+	"holdfast/xen/testbed/fakehelper"
 	inmemory "holdfast/xen/testbed/memory"
 )
 
@@ -365,7 +366,7 @@ func TestOrderedRebootDoesNotEndAPowerDown(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
 		s, accepted := startSite(t), make(chan struct{})
 		s.B.Stop()
-		s.B.Helper = daemontest.NewFakeHelper("b", func() { close(accepted) }).Serve
+		s.B.Helper = fakehelper.New("b", func() { close(accepted) }).Serve
 		s.B.Start()
 		s.awaitRedundancy()
 		time.Sleep(settleTime)

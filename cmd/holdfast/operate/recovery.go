@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast/faults/lex"
-	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/base/units"
 )
 
 func recoveryCommand(t Terminal) *cobra.Command {
@@ -73,7 +73,7 @@ moves the copy: the old one stays until the new one is complete.`,
 func (f *recoveryFlags) request(vm string) (add *v1.AddRecovery, err error) {
 	add = &v1.AddRecovery{Vm: vm, On: f.on}
 	if f.rpo != "" {
-		d, err := api.ParseDuration(f.rpo)
+		d, err := units.ParseDuration(f.rpo)
 		if err != nil || d < time.Millisecond || d > 24*time.Hour {
 			return nil, fmt.Errorf("%q is not valid for --rpo; use a time from 1ms to 24h, such as 10s", f.rpo)
 		}

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/base/units"
 )
 
 // withRecoveryNote adds the state of a VM's recovery copy to its note.
@@ -39,11 +39,11 @@ func recoveryNote(v *v1.VM) string {
 	case r.AgeMs == nil:
 		return what + ": age not known" + progress
 	case r.State == v1.Recovery_PAUSED || r.State == v1.Recovery_CUT_OFF:
-		return what + ": complete until " + api.Time(r.CompleteUntil.AsTime())
+		return what + ": complete until " + units.Time(r.CompleteUntil.AsTime())
 	case r.State == v1.Recovery_LATE:
-		return fmt.Sprintf("%s: LATE, %s old (target %v)%s", what, api.Age(r.GetAgeMs()), recoveryTarget(r), progress)
+		return fmt.Sprintf("%s: LATE, %s old (target %v)%s", what, units.Age(r.GetAgeMs()), recoveryTarget(r), progress)
 	}
-	return fmt.Sprintf("%s: %s old (target %v)", what, api.Age(r.GetAgeMs()), recoveryTarget(r))
+	return fmt.Sprintf("%s: %s old (target %v)", what, units.Age(r.GetAgeMs()), recoveryTarget(r))
 }
 
 func recoveryTarget(r *v1.Recovery) time.Duration {
@@ -58,10 +58,10 @@ func (a *asking) printRecovery(v *v1.VM) {
 	}
 	complete, limit := "-", "none"
 	if r.CompleteUntil != nil {
-		complete = api.Time(r.CompleteUntil.AsTime())
+		complete = units.Time(r.CompleteUntil.AsTime())
 	}
 	if r.BandwidthBitsPerSecond != 0 {
-		limit = api.BitRate(r.BandwidthBitsPerSecond)
+		limit = units.BitRate(r.BandwidthBitsPerSecond)
 	}
 	var bridges []string
 	for _, name := range slices.Sorted(maps.Keys(r.Bridges)) {

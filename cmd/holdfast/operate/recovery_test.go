@@ -12,6 +12,7 @@ import (
 
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/base/units"
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/testbed/daemontest"
 	inmemory "holdfast/xen/testbed/memory"
@@ -158,7 +159,7 @@ func TestRecoveryPointOfASilentSite(t *testing.T) {
 // failOver starts db on c, which has no quorum, from a copy that is complete until a time.
 func (s twoSites) failOver(until time.Time) {
 	t := s.t
-	point := "The recovery copy on c is complete until " + api.Time(until)
+	point := "The recovery copy on c is complete until " + units.Time(until)
 	const commands = "on c, run holdfast declare-dead a, then holdfast recovery start db"
 	out, _, _ := holdfast(t, s.C.Socket, "status")
 	require.Contains(t, out, point)
@@ -176,7 +177,7 @@ func (s twoSites) failOver(until time.Time) {
 	require.Contains(t, errs, "--confirm db")
 	require.Contains(t, isRefused(t, s.C, "recovery", "remove", "db"), "the only copy of db that can be reached")
 	out = succeeds(t, s.C, "recovery", "start", "db", "--confirm", "db")
-	require.Contains(t, out, "db runs on c, from its recovery copy. It has all writes until "+api.Time(until))
+	require.Contains(t, out, "db runs on c, from its recovery copy. It has all writes until "+units.Time(until))
 }
 
 // TestAfterSiteLoss: the VM's own host never returns. The VM either returns to its other host, or stays at the recovery site.

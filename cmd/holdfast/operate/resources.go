@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"strings"
 
-	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/base/units"
 )
 
 // printVMResources prints what a VM has, other than its disks.
@@ -31,7 +31,7 @@ func (a *asking) printHostResources(m *v1.Member, vms []*v1.VM) {
 	}
 	free := "-"
 	if m.DiskFreeBytes != nil {
-		free = api.Size(m.GetDiskFreeBytes())
+		free = units.Size(m.GetDiskFreeBytes())
 	}
 	a.table([][]string{{"CPUS", "CPU LOAD", "DISK FREE"}, {countOrDash(m.Cpus), percentOrDash(m.CpuPercent), free}})
 	rows := [][]string{{"VM", "MEMORY", "VCPUS", "CPU LOAD"}}
@@ -46,7 +46,7 @@ func (a *asking) printHostResources(m *v1.Member, vms []*v1.VM) {
 func vmResources(v *v1.VM) []string {
 	memory := "-"
 	if v.MemoryBytes > 0 {
-		memory = api.Size(v.MemoryBytes)
+		memory = units.Size(v.MemoryBytes)
 	}
 	return []string{memory, countOrDash(v.Vcpus), percentOrDash(v.CpuPercent)}
 }

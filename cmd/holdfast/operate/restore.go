@@ -14,9 +14,10 @@ import (
 	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
-	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/base/units"
 	"holdfast/xen/convert"
+	"holdfast/xen/disk/archive"
 )
 
 // restoring is a restore command.
@@ -35,7 +36,7 @@ type restoring struct {
 	destination string        // if it is set, path is the name of a backup there
 	timeout     time.Duration // applies only then
 
-	backup *api.ArchiveReader
+	backup *archive.Reader
 	whole  io.Reader // the backup from its first byte on, for use instead of backup
 }
 
@@ -122,11 +123,11 @@ func (r *restoring) run(ctx context.Context) error {
 // open reads the backup's manifest.
 func (r *restoring) open(ctx context.Context, from io.Reader) (err error) {
 	head := &headRecorder{}
-	r.backup, err = interruptible(ctx, func() (_ *api.ArchiveReader, err error) {
+	r.backup, err = interruptible(ctx, func() (_ *archive.Reader, err error) {
 		if from, err = convert.Decompress(from); err != nil {
 			return nil, err
 		}
-		return api.NewArchiveReader(io.TeeReader(from, head))
+		return archive.NewReader(io.TeeReader(from, head))
 	})
 	if err != nil {
 		return r.unreadable(ctx, err)
@@ -271,7 +272,7 @@ type backupSource struct {
 func (s *backupSource) Read(b []byte) (int, error) {
 	n, err := s.from.Read(b)
 	s.sent += int64(n)
-	s.progress.show("reading the backup: %s", api.Size(s.sent))
+	s.progress.show("reading the backup: %s", units.Size(s.sent))
 	if err != nil && err != io.EOF {
 		return n, &Exit{exitRefused, "cannot read the backup: " + err.Error() + "; nothing was changed"}
 	}

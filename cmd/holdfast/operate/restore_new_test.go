@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/api"
+	"holdfast/xen/disk/archive"
 	"holdfast/xen/testbed/daemontest"
 )
 
@@ -51,7 +51,7 @@ func TestNewVMGetsAnEmptyDrive(t *testing.T) {
 
 func TestBackupsConfigurationIsShownBeforeItRuns(t *testing.T) {
 	var out strings.Builder
-	r := restoring{name: "copy", backup: &api.ArchiveReader{Manifest: api.Manifest{VM: "db", Config: "bootloader = '/opt/other' #\r\x1b[2K\n"}}}
+	r := restoring{name: "copy", backup: &archive.Reader{Manifest: archive.Manifest{VM: "db", Config: "bootloader = '/opt/other' #\r\x1b[2K\n"}}}
 	r.Terminal = Terminal{In: strings.NewReader("no\n"), Out: &out, Watched: true}.escaping()
 	r.confirmed = "copy"
 	err := r.create(t.Context())

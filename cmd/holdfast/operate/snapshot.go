@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/base/units"
 )
 
 func snapshotCommand(t Terminal) *cobra.Command {
@@ -57,7 +57,7 @@ func parseExpiry(text string) (*uint32, error) {
 	if strings.EqualFold(text, "never") || strings.EqualFold(text, "off") {
 		text = "0"
 	}
-	lifetime, err := api.ParseDuration(text)
+	lifetime, err := units.ParseDuration(text)
 	if err != nil || lifetime < 0 || lifetime > math.MaxUint32*time.Second {
 		return nil, errors.New("--expire takes a time such as 12h or 7d, or never")
 	}

@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/base/units"
 )
 
 func snapshotListCommand(t Terminal) *cobra.Command {
@@ -50,13 +50,13 @@ func (a *asking) printSnapshots(vms []*v1.VM) int {
 		for _, s := range v.Snapshots {
 			expires, hosts := "never", cmp.Or(strings.Join(s.Hosts, ", "), "NO HOST")
 			if s.Expires != nil {
-				expires = api.Time(s.Expires.AsTime())
+				expires = units.Time(s.Expires.AsTime())
 			}
 			note := s.Note
 			if s.Frozen {
 				note = strings.TrimSpace("(frozen) " + note)
 			}
-			rows = append(rows, []string{v.Name, s.Name, api.Time(s.Time.AsTime()), cmp.Or(s.Author, "-"), expires, hosts, note})
+			rows = append(rows, []string{v.Name, s.Name, units.Time(s.Time.AsTime()), cmp.Or(s.Author, "-"), expires, hosts, note})
 			for _, host := range slices.Sorted(maps.Keys(s.Missing)) {
 				missing = append(missing, []string{v.Name, s.Name, host, s.Missing[host]})
 			}
@@ -72,7 +72,7 @@ func (a *asking) printSnapshotSpace(members []*v1.Member) {
 	rows := [][]string{{"HOST", "SNAPSHOTS USE", "DISK FREE", "RESERVED"}}
 	for _, m := range members {
 		if m.SnapshotBytes > 0 || m.SnapshotReservedBytes > 0 {
-			rows = append(rows, []string{m.Name, api.Size(m.SnapshotBytes), api.Size(m.GetDiskFreeBytes()), api.Size(m.SnapshotReservedBytes)})
+			rows = append(rows, []string{m.Name, units.Size(m.SnapshotBytes), units.Size(m.GetDiskFreeBytes()), units.Size(m.SnapshotReservedBytes)})
 		}
 	}
 	a.table(rows)

@@ -13,8 +13,9 @@ import (
 
 	"holdfast/cmd/holdfast/internal/terminal"
 	"holdfast/faults/lex"
-	"holdfast/xen/api"
+	"holdfast/xen/api/goal"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/base/units"
 )
 
 func statusCommand(t Terminal) *cobra.Command {
@@ -180,7 +181,7 @@ func (a *asking) print(s *v1.StatusResponse, whole bool) {
 			fmt.Fprintf(a.Out, "  %s by %s: %s\n", r.Work, r.Author, r.Summary)
 		}
 	} else {
-		fmt.Fprintln(a.Out, api.DescribeVM(s.Vms[0]))
+		fmt.Fprintln(a.Out, goal.Describe(s.Vms[0]))
 	}
 	vms := [][]string{{"VM", "LEVEL", "RUNS ON", "OTHER COPY", "STATE", "NOTE"}}
 	for _, v := range s.Vms {
@@ -194,7 +195,7 @@ func (a *asking) print(s *v1.StatusResponse, whole bool) {
 	if !whole && len(s.Vms) == 1 {
 		disks := [][]string{{"DISK", "SIZE"}}
 		for _, d := range s.Vms[0].Disks {
-			disks = append(disks, []string{cmp.Or(d.Name, "-"), api.Size(d.Bytes)})
+			disks = append(disks, []string{cmp.Or(d.Name, "-"), units.Size(d.Bytes)})
 		}
 		a.table(disks)
 		a.printVerified(s.Vms[0], s.AsOf.AsTime())
@@ -325,7 +326,7 @@ func memory(m *v1.Member) string {
 	if m.MemoryBytes == 0 {
 		return "-"
 	}
-	return api.Size(m.FreeBytes) + " of " + api.Size(m.MemoryBytes)
+	return units.Size(m.FreeBytes) + " of " + units.Size(m.MemoryBytes)
 }
 
 func memberNote(m *v1.Member, by string) string {

@@ -15,6 +15,7 @@ import (
 
 	"holdfast/cmd/holdfast/internal/terminal"
 	"holdfast/xen/api"
+	"holdfast/xen/api/bundle"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/member"
 )
@@ -76,20 +77,20 @@ func (s *supporting) run(ctx context.Context, name string) (err error) {
 		to = file
 	}
 	done := s.whileWaiting("Collecting the members' files...")
-	bundle, err := s.collect(ctx)
+	response, err := s.collect(ctx)
 	if done(); ctx.Err() != nil {
 		return errSupportInterrupted
 	} else if err != nil {
 		return err
 	}
-	_, err = interruptible(ctx, func() (struct{}, error) { return struct{}{}, api.WriteSupportBundle(to, s.Now(), bundle.Files) })
+	_, err = interruptible(ctx, func() (struct{}, error) { return struct{}{}, bundle.Write(to, s.Now(), response.Files) })
 	if err == nil && file != nil {
 		err = file.commit()
 	}
 	if err != nil {
 		return failed(err)
 	}
-	return s.report(name, bundle)
+	return s.report(name, response)
 }
 
 func checkSupportBundle(name string) error {
@@ -98,7 +99,7 @@ func checkSupportBundle(name string) error {
 		return err
 	}
 	defer f.Close()
-	if !api.IsSupportBundle(f) {
+	if !bundle.Is(f) {
 		return errNotReplaced(name, "a support bundle")
 	}
 	return nil
@@ -109,7 +110,7 @@ const supportTimeout = 70 * time.Second
 
 // collect returns all files with their names in the bundle. On a member, it fails only if the caller may not have them.
 func (s *supporting) collect(ctx context.Context) (*v1.SupportResponse, error) {
-	bundle, err := s.fetch(ctx, "")
+	response, err := s.fetch(ctx, "")
 	if connect.CodeOf(err) == connect.CodePermissionDenied || connect.CodeOf(err) == connect.CodeUnauthenticated || errors.Is(err, os.ErrPermission) {
 		return nil, s.failed(ctx, err)
 	}
@@ -120,23 +121,23 @@ func (s *supporting) collect(ctx context.Context) (*v1.SupportResponse, error) {
 		return &v1.SupportResponse{Files: append(s.local(ctx), s.missing(ctx, "member-*/", err))}, nil
 	}
 	// A witness that runs without root cannot read its own log.
-	if slices.ContainsFunc(bundle.Files, func(f *v1.SupportFile) bool { return path.Base(f.Name) == api.SupportJournal && f.Error != "" }) {
-		bundle.Files = append(bundle.Files, s.local(ctx)...)
+	if slices.ContainsFunc(response.Files, func(f *v1.SupportFile) bool { return path.Base(f.Name) == bundle.JournalFile && f.Error != "" }) {
+		response.Files = append(response.Files, s.local(ctx)...)
 	}
 	var findings *v1.SupportFile
 	var wait sync.WaitGroup
 	wait.Go(func() { findings = s.findings(ctx) })
-	others := s.collectOthers(ctx, bundle.Member)
+	others := s.collectOthers(ctx, response.Member)
 	wait.Wait()
-	bundle.Files = slices.Concat([]*v1.SupportFile{findings}, bundle.Files, others)
-	return bundle, nil
+	response.Files = slices.Concat([]*v1.SupportFile{findings}, response.Files, others)
+	return response, nil
 }
 
 func (s *supporting) local(ctx context.Context) []*v1.SupportFile {
 	if s.remote != nil { // this machine is not in the pool
 		return nil
 	}
-	return inFolder("local", api.LocalSupportFiles(ctx, s.config, s.state))
+	return inFolder("local", bundle.CollectLocal(ctx, s.config, s.state))
 }
 
 // collectOthers asks for one member after the other, so that the daemon holds the files of only one.
@@ -152,7 +153,7 @@ func (s *supporting) collectOthers(ctx context.Context, self string) (files []*v
 			continue
 		}
 		if r, err := s.fetch(ctx, m.Name); err != nil {
-			files = append(files, s.missing(ctx, api.SupportFolder(m.Name)+"/", err))
+			files = append(files, s.missing(ctx, bundle.Folder(m.Name)+"/", err))
 		} else {
 			files = append(files, r.Files...)
 		}
@@ -167,7 +168,7 @@ func (s *supporting) fetch(ctx context.Context, member string) (*v1.SupportRespo
 	if err != nil {
 		return nil, err
 	}
-	inFolder(api.SupportFolder(r.Msg.Member), r.Msg.Files)
+	inFolder(bundle.Folder(r.Msg.Member), r.Msg.Files)
 	return r.Msg, nil
 }
 

@@ -10,6 +10,8 @@ import (
 
 	"holdfast/cmd/holdfast/internal/terminal"
 	"holdfast/xen/api"
+	"holdfast/xen/base/units"
+	"holdfast/xen/disk/archive"
 )
 
 // transfers returns the client for operations with disk data.
@@ -82,12 +84,12 @@ func (m *meter) end() {
 }
 
 // extract reads and verifies a backup, shows the progress, and passes its data to write unless that is nil.
-func (m *meter) extract(action string, backup *api.ArchiveReader, write func(disk int, b []byte, offset int64) error) error {
+func (m *meter) extract(action string, backup *archive.Reader, write func(disk int, b []byte, offset int64) error) error {
 	var read int64
 	return backup.Extract(func(disk int, b []byte, offset int64) error {
 		d := backup.Manifest.Disks[disk]
 		read += int64(len(b))
-		m.show("%s: %s %d %%, %s of data so far", action, d.Name, 100*(offset+int64(len(b)))/d.Size, api.Size(read))
+		m.show("%s: %s %d %%, %s of data so far", action, d.Name, 100*(offset+int64(len(b)))/d.Size, units.Size(read))
 		if write == nil {
 			return nil
 		}

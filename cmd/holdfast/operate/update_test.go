@@ -14,13 +14,14 @@ import (
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/testbed/daemontest"
+	"holdfast/xen/testbed/fakehelper"
 )
 
 // managedPool has members with helpers. a runs db at level ft, and b runs mail at level ha.
 type managedPool struct {
 	*daemontest.Pool
 	t       *testing.T
-	helpers map[*daemontest.Member]*daemontest.FakeHelper
+	helpers map[*daemontest.Member]*fakehelper.Machine
 	work    sync.WaitGroup
 
 	mu        sync.Mutex
@@ -30,7 +31,7 @@ type managedPool struct {
 }
 
 func startManagedPool(t *testing.T) *managedPool {
-	p := &managedPool{Pool: daemontest.Start(t), t: t, helpers: map[*daemontest.Member]*daemontest.FakeHelper{}}
+	p := &managedPool{Pool: daemontest.Start(t), t: t, helpers: map[*daemontest.Member]*fakehelper.Machine{}}
 	t.Cleanup(p.work.Wait)
 	for _, m := range p.all() {
 		p.manage(m)
@@ -45,7 +46,7 @@ func startManagedPool(t *testing.T) *managedPool {
 
 func (p *managedPool) manage(m *daemontest.Member) {
 	m.Stop()
-	helper := daemontest.NewFakeHelper(m.Name(), func() { p.work.Go(func() { p.reboot(m) }) })
+	helper := fakehelper.New(m.Name(), func() { p.work.Go(func() { p.reboot(m) }) })
 	p.helpers[m] = helper
 	m.Helper = func(ctx context.Context, r *v1.HelperRequest) (*v1.HelperResponse, error) {
 		p.mu.Lock()

@@ -15,6 +15,7 @@ import (
 	"holdfast/cmd/holdfast/internal/terminal"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/api/refusal"
 )
 
 const upgradeHelp = `Installing a package does not restart the daemon. This command restarts the members whose installed version is not the
@@ -76,18 +77,18 @@ func (u *upgrading) run(ctx context.Context) (*v1.DoResponse, error) {
 	if u.only != "" && memberNamed(p.status, u.only) == nil {
 		return refusedHere("UNKNOWN_MEMBER", "The pool has no member "+u.only+".", "holdfast status"), nil
 	}
-	refusal, err := u.check(ctx, p)
+	refused, err := u.check(ctx, p)
 	if err != nil {
 		return nil, err
 	}
-	if u.dryRun && refusal == nil {
+	if u.dryRun && refused == nil {
 		return &v1.DoResponse{State: v1.DoResponse_POSSIBLE, Text: p.describe() + "Nothing was changed."}, nil
 	}
 	if len(p.pending) > 0 {
 		fmt.Fprint(u.Err, p.describe())
 	}
-	if refusal != nil && (u.dryRun || !api.Temporary(refusal.Code)) {
-		return refusal, nil
+	if refused != nil && (u.dryRun || !refusal.IsTemporary(refused.Code)) {
+		return refused, nil
 	}
 	return u.restartAll(ctx, p)
 }
@@ -145,7 +146,7 @@ func (u *upgrading) restartAll(ctx context.Context, p *upgradePlan) (answer *v1.
 			return nil, err
 		case answer.State == v1.DoResponse_DONE:
 			restarting, before = p.pending[0].name, p.status
-		case answer.State == v1.DoResponse_NOT_KNOWN, answer.State == v1.DoResponse_REFUSED && api.Temporary(answer.Code):
+		case answer.State == v1.DoResponse_NOT_KNOWN, answer.State == v1.DoResponse_REFUSED && refusal.IsTemporary(answer.Code):
 			u.progress.show("Waiting: " + answer.Text)
 			pause(ctx, rand.N(askAgain)) // two commands that refuse each other must not stay in step
 		case answer.State == v1.DoResponse_REFUSED && before != nil: // it would be wrong to say that nothing was changed

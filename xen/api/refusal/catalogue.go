@@ -53,3 +53,6 @@ var _ = []*Kind{
 	define("CANCELLED", "The operation was cancelled."),
 	define("HANDED_OVER", "The command has waited for the host that carries it out, and continues there as another operation."),
 }
+
+// IsTemporary reports whether the cause of a refusal with a code may end by itself, so that it makes sense to repeat the command.
+func IsTemporary(code string) bool { return Find(code).Temporary }

@@ -1,5 +1,4 @@
-// Package units parses the sizes and durations that operators write in flags, settings and policy files. It has no state. The command
-// line reaches it through package api.
+// Package units parses the sizes and durations that operators write in flags, settings and policy files, and prints them. It has no state.
 //
 // An error says what to write instead. The caller adds the text and where it was given.
 package units

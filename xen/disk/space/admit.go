@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"holdfast/xen/api"
+	"holdfast/xen/base/units"
 )
 
 // margin is how much room an admission leaves, for spill files, the metadata of copies, and writes that are not yet on the disk.
@@ -87,7 +87,7 @@ func (l *Ledger) decide(r Request) (survey, error) {
 	if needed := s.reserved + granted + s.cost.Written + margin; err == nil && needed > s.free {
 		err = fmt.Errorf("%w: %s has %s free and would need %s, of which %s is reserved for the VMs to overwrite their disks. "+
 			"Delete snapshots, add space, or lower the host's snapshot-reserve",
-			ErrNoRoom, l.cfg.Folder, api.Size(s.free), api.Size(needed), api.Size(s.reserved))
+			ErrNoRoom, l.cfg.Folder, units.Size(s.free), units.Size(needed), units.Size(s.reserved))
 	}
 	return s, err
 }

@@ -14,9 +14,9 @@ import (
 	"golang.org/x/crypto/ssh"
 
 	"holdfast/reports/textfile"
+	"holdfast/xen/base/password"
 	"holdfast/xen/machine/program"
 	"holdfast/xen/machine/storage"
-	"holdfast/xen/member"
 )
 
 const (
@@ -120,7 +120,7 @@ var (
 )
 
 func (a *answers) check() error {
-	problems := []error{checkRole(a.Role), checkName(a.Name), member.CheckPassword(a.Password), a.Network.check()}
+	problems := []error{checkRole(a.Role), checkName(a.Name), password.Check(a.Password), a.Network.check()}
 	require := func(valid bool, problem string) {
 		if !valid {
 			problems = append(problems, errors.New(problem))

@@ -13,7 +13,7 @@ import (
 func TestTypedBondWithVLANOnMirror(t *testing.T) {
 	m := newMachine(t, 1, 8, 8)
 	screen := m.boot("", "", "", "eno0 eno0", "eno0 lacp", "eno0 eno1 vlan=x", "eno1,eno0 LACP",
-		"10.0.0.11/24 vlan=1", "10.0.0.11/24 10.0.0.1 vlan=30", "a", password, password, "no")
+		"10.0.0.11/24 vlan=1", "10.0.0.11/24 10.0.0.1 vlan=30", "a", goodPassword, goodPassword, "no")
 	assert.Equal(t, 4, strings.Count(screen, "Not accepted"), screen)
 	assert.Contains(t, screen, "on VLAN 30 of a bond of eno1 and eno0 (802.3ad).\nGateway: 10.0.0.1. DNS servers: 10.0.0.1.\n")
 	assert.Contains(t, screen, "The system goes on a mirror")

@@ -10,8 +10,8 @@ import (
 	"strconv"
 	"strings"
 
+	"holdfast/xen/base/password"
 	"holdfast/xen/machine/storage"
-	"holdfast/xen/member"
 )
 
 // Console is a screen with a keyboard, or a serial line.
@@ -275,7 +275,7 @@ func (q *interview) readPassword() (err error) {
 	if q.Password, err = q.readLine("Password"); err != nil {
 		return err
 	}
-	if err := member.CheckPassword(q.Password); err != nil {
+	if err := password.Check(q.Password); err != nil {
 		return err
 	}
 	again, err := q.readLine("Password again")

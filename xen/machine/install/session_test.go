@@ -102,7 +102,7 @@ func (m *testMachine) boot(typed ...string) string {
 
 // putAnswers writes an answer file to the last disk, as Notepad would. It installs on the first disk.
 func (m *testMachine) putAnswers(keys string) {
-	text := fmt.Sprintf("\ufeff%s\nname = 'a'\npassword = '%s'\ndisks.system = ['%s']\n", keys, password, m.disks[0]) +
+	text := fmt.Sprintf("\ufeff%s\nname = 'a'\npassword = '%s'\ndisks.system = ['%s']\n", keys, goodPassword, m.disks[0]) +
 		"network = {nic = '02-00-00-00-00-A0', address = 'dhcp'}\n"
 	drive := m.disks[len(m.disks)-1]
 	storagetest.Run(m.t, "mkfs.ext4", "-F", "-L", storage.AnswerLabel, drive)
@@ -116,16 +116,16 @@ func (m *testMachine) bootable() bool {
 func (m *testMachine) installed() files { return storagetest.Load(m.t, m.disks[0]+"p3") }
 
 const (
-	password = "correct horse"
-	complete = "Installation complete"
-	sshKey   = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIOMqqnkVzrm0SdG6UOoqKLsabgH5C9okWi0dh2l9GKJl"
+	goodPassword = "correct horse"
+	complete     = "Installation complete"
+	sshKey       = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIOMqqnkVzrm0SdG6UOoqKLsabgH5C9okWi0dh2l9GKJl"
 )
 
 var patients = files{"/db/marks": "", "/db/data": "patients"}
 
 func TestTypedInstallationAndReinstallation(t *testing.T) {
 	m := newMachine(t, 6, 8)
-	defaults := []string{"", "", "", "", "10.0.0.11/24 10.0.0.1", "b\ba", password, password, "erase", ""}
+	defaults := []string{"", "", "", "", "10.0.0.11/24 10.0.0.1", "b\ba", goodPassword, goodPassword, "erase", ""}
 	screen := m.boot(defaults...)
 	require.Contains(t, screen, complete)
 	assert.Contains(t, screen, "<echo false>Password: Password again: <echo true>")
@@ -144,13 +144,13 @@ func TestTypedInstallationAndReinstallation(t *testing.T) {
 	}) {
 		assert.Contains(t, system[file], want)
 	}
-	for _, want := range []string{"holdfast_1.deb /mnt/holdfast-firmware_1.deb /mnt/grub-pc", "root:" + password, "enable holdfast-setup", "reboot"} {
+	for _, want := range []string{"holdfast_1.deb /mnt/holdfast-firmware_1.deb /mnt/grub-pc", "root:" + goodPassword, "enable holdfast-setup", "reboot"} {
 		assert.Contains(t, m.ran, want)
 	}
 
 	patients.Store(t, m.disks[1]+"p4")
 	screen = m.boot("witness", m.disks[1], m.disks[1]+"!", "eno7", "", "10.0.0.11", "dhcp", "w",
-		"short", password, "another", password, password, "erase", "", "no")
+		"short", goodPassword, "another", goodPassword, goodPassword, "erase", "", "no")
 	assert.Equal(t, 7, strings.Count(screen, "Not accepted"), screen)
 	assert.Contains(t, screen, `Type "destroy loop`)
 	assert.Contains(t, screen, "Nothing was changed")
@@ -230,7 +230,7 @@ func (f meanwhile) Read([]byte) (int, error) {
 
 func TestConfirmationIsForWhatWasShown(t *testing.T) {
 	m := newMachine(t, 6)
-	typed := lines("%s", []string{"witness", m.disks[0], "", "dhcp", "w", password, password})
+	typed := lines("%s", []string{"witness", m.disks[0], "", "dhcp", "w", goodPassword, goodPassword})
 	confirmAfter := func(change meanwhile) (string, error) {
 		return m.serve(io.MultiReader(strings.NewReader(typed), change, strings.NewReader("erase\n\n")))
 	}

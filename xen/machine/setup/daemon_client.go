@@ -7,8 +7,8 @@ import (
 
 	"connectrpc.com/connect"
 
-	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/api/refusal"
 )
 
 // retry repeats an attempt until it succeeds or ctx ends, and returns its last error.
@@ -41,7 +41,7 @@ func (s *service) do(ctx context.Context, request *v1.DoRequest) error {
 			return err
 		}
 		// UNAVAILABLE is the answer for a member that is leaving already.
-		if code := answer.Msg.Code; !api.Temporary(code) || code == "UNAVAILABLE" || !s.pause(ctx) {
+		if code := answer.Msg.Code; !refusal.IsTemporary(code) || code == "UNAVAILABLE" || !s.pause(ctx) {
 			return errors.New(answer.Msg.Text)
 		}
 	}

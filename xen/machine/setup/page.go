@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"holdfast/xen/base/names"
 	"holdfast/xen/base/password"
 	"holdfast/xen/member"
 	"holdfast/xen/member/cabling"
@@ -83,7 +84,7 @@ func (s *service) prepare() (member.Config, error) {
 		config.BackupRoots = cmp.Or(config.BackupRoots, &[]string{"/mnt"})
 		err = s.System.FindXen()
 	}
-	return config, cmp.Or(err, member.CheckName(s.Name))
+	return config, cmp.Or(err, names.Check(s.Name))
 }
 
 type createRequest struct {
@@ -95,7 +96,7 @@ func (s *service) create(ctx context.Context, r createRequest) (*handOver, error
 		return nil, errors.New("a witness cannot create a pool. Create it on a host, and then join it here")
 	}
 	config, err := s.prepare()
-	if err := cmp.Or(err, member.CheckName(r.Pool), config.Network.CheckLocal()); err != nil {
+	if err := cmp.Or(err, names.Check(r.Pool), config.Network.CheckLocal()); err != nil {
 		return nil, err
 	}
 	// An open invitation is what marks a pool as new. Nobody learns the secret of this one.

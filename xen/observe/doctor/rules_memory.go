@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"holdfast/engine/pool"
-	"holdfast/xen/api"
+	"holdfast/xen/base/units"
 	"holdfast/xen/core/node"
 )
 
@@ -30,7 +30,7 @@ func checkDom0Memory(s *survey, r *report) (passed string) {
 				severity = warning
 			}
 			r.add(severity, about(m), "Checkpoints on %s may take another %s, but dom0 has only %s of %s available, so a busy VM at level ft could exhaust it.",
-				m.Name, api.Size(memory.Budget-memory.BudgetUsed), api.Size(memory.Available), api.Size(memory.Total)).
+				m.Name, units.Size(memory.Budget-memory.BudgetUsed), units.Size(memory.Available), units.Size(memory.Total)).
 				remedy("Raise dom0_mem on Xen's command line, or lower checkpoints.memory-mib in %s.", node.ConfigFile)
 		}
 	}
@@ -58,7 +58,7 @@ func checkCapacity(s *survey, r *report) string {
 				r.add(notChecked, about(heir), "%s has not reported how much memory it has for VMs.", heir.Name)
 			case neededMiB > heir.capacityMiB:
 				r.add(critical, about(heir), "If %s fails, %s has to take over %s. It would then need %s for VMs, and has %s.",
-					lost.Name, heir.Name, some(vms), api.Size(int64(neededMiB<<20)), api.Size(int64(heir.capacityMiB<<20))).
+					lost.Name, heir.Name, some(vms), units.Size(int64(neededMiB<<20)), units.Size(int64(heir.capacityMiB<<20))).
 					remedy("Add memory to %s, stop VMs there that the pool does not manage, or move copies to another host.", heir.Name).command("xl list")
 			case !known || heir.capacityMiB-neededMiB < spareMiB:
 				spareMiB, known = heir.capacityMiB-neededMiB, true
@@ -69,7 +69,7 @@ func checkCapacity(s *survey, r *report) string {
 	if !known {
 		return ""
 	}
-	return fmt.Sprintf("Any one host can fail, with at least %s of memory to spare.", api.Size(int64(spareMiB<<20)))
+	return fmt.Sprintf("Any one host can fail, with at least %s of memory to spare.", units.Size(int64(spareMiB<<20)))
 }
 
 // failover returns the VMs that one host takes over from another, and the memory that all its VMs need then.

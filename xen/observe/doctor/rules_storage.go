@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"holdfast/xen/api"
+	"holdfast/xen/base/units"
 )
 
 // checkWriteCaches looks for flushes that do not reach a volatile cache. Such a cache is no problem in itself: Holdfast flushes it
@@ -68,7 +68,7 @@ func checkFreeSpace(s *survey, r *report) string {
 	if least < 0 {
 		return ""
 	}
-	return fmt.Sprintf("The directories for state and copies have at least %s free.", api.Size(least))
+	return fmt.Sprintf("The directories for state and copies have at least %s free.", units.Size(least))
 }
 
 func checkSpace(r *report, m *member, st store) {
@@ -83,15 +83,15 @@ func checkSpace(r *report, m *member, st store) {
 		r.add(notChecked, it, "The free space in %s is not known: %s.", it.name, st.SpaceError)
 		return
 	case st.Free < criticalFreeBytes:
-		f = r.add(critical, it, "%s has only %s free. %s", it.name, api.Size(st.Free), consequence)
+		f = r.add(critical, it, "%s has only %s free. %s", it.name, units.Size(st.Free), consequence)
 	case st.Free < warningFreeBytes:
-		f = r.add(warning, it, "%s has only %s free. %s", it.name, api.Size(st.Free), consequence)
+		f = r.add(warning, it, "%s has only %s free. %s", it.name, units.Size(st.Free), consequence)
 	case st.Holes > st.Free:
 		severity := advice // thin provisioning is a choice, until space is nearly out
 		if st.Free < st.Total/10 {
 			severity = warning
 		}
-		f = r.add(severity, it, "%s has %s free, but its sparse copies can grow by %s. %s", it.name, api.Size(st.Free), api.Size(st.Holes), consequence)
+		f = r.add(severity, it, "%s has %s free, but its sparse copies can grow by %s. %s", it.name, units.Size(st.Free), units.Size(st.Holes), consequence)
 	default:
 		return
 	}

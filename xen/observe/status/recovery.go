@@ -11,6 +11,7 @@ import (
 	"holdfast/engine/pool"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/base/units"
 	"holdfast/xen/core/todo"
 	"holdfast/xen/pool/cluster"
 )
@@ -92,7 +93,7 @@ func (r *Reporter) DescribeRecoveryPoint(c *pool.Config, state *v1.Recovery) str
 		return fmt.Sprintf("The age of the recovery copy on %s is not known.", host)
 	}
 	return fmt.Sprintf("The recovery copy on %s is complete until %s, %s ago.",
-		host, api.Time(state.CompleteUntil.AsTime()), api.Age(state.GetAgeMs()))
+		host, units.Time(state.CompleteUntil.AsTime()), units.Age(state.GetAgeMs()))
 }
 
 // FailOverCommands returns what has to be typed to start a VM from its recovery copy.
@@ -124,7 +125,7 @@ func (w *view) recoveryToDo(c *pool.Config, v *v1.VM) (item todo.Item, found boo
 		return todo.FailedOverOff.Item(v.Name, v.RunsOn, text), true
 	case r.State == v1.Recovery_LATE && r.BandwidthBitsPerSecond != 0:
 		text := fmt.Sprintf("%s Check the link to %s, its disk, and the limit of %s.",
-			describeLateness(v), v.RecoveryCopy, api.BitRate(r.BandwidthBitsPerSecond))
+			describeLateness(v), v.RecoveryCopy, units.BitRate(r.BandwidthBitsPerSecond))
 		return todo.RecoveryLate.Item(v.Name, v.RecoveryCopy, text), true
 	case r.State == v1.Recovery_LATE || r.State == v1.Recovery_CUT_OFF && w.heard.Has(c.Primary) && late:
 		text := fmt.Sprintf("%s Check the link to %s, and its disk.", describeLateness(v), v.RecoveryCopy)

@@ -9,6 +9,7 @@ import (
 	"holdfast/engine/pool"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/base/units"
 	"holdfast/xen/core/events"
 	"holdfast/xen/core/todo"
 	"holdfast/xen/pool/copies"
@@ -95,7 +96,7 @@ func (w *view) memberToDo(m *v1.Member) (items []todo.Item) {
 			consequence = "Its copies fail when the space runs out"
 		}
 		text := fmt.Sprintf("%s has %s free for disks, and reserves %s for its VMs. %s. Delete snapshots or other files there, or add space.",
-			m.Name, api.Size(u.Free), api.Size(u.Reserved), consequence)
+			m.Name, units.Size(u.Free), units.Size(u.Reserved), consequence)
 		items = append(items, todo.SpaceLow.Item("", m.Name, text))
 	}
 	broken, causes := w.cfg.Inventory.Broken(id), w.cfg.Inventory.BrokenToDo(id)

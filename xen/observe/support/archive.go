@@ -11,6 +11,7 @@ import (
 	"connectrpc.com/connect"
 
 	"holdfast/xen/api"
+	"holdfast/xen/api/bundle"
 	v1 "holdfast/xen/api/holdfast/v1"
 )
 
@@ -35,13 +36,13 @@ func (c *Collector) Collect(ctx context.Context, _ *connect.Request[v1.SupportBu
 	wait.Wait()
 
 	var archive bytes.Buffer
-	err = api.WriteSupportBundle(&archive, time.Now(), slices.Concat(parts...))
+	err = bundle.Write(&archive, time.Now(), slices.Concat(parts...))
 	return api.Answer(&v1.SupportBundleResponse{Archive: archive.Bytes()}, err)
 }
 
 // folderOf returns a member's files with their names in the bundle, or one entry that says why they are missing.
 func (c *Collector) folderOf(ctx context.Context, member string) []*v1.SupportFile {
-	folder := api.SupportFolder(member)
+	folder := bundle.Folder(member)
 	files, err := c.filesOf(ctx, member)
 	if err != nil {
 		return []*v1.SupportFile{{Name: folder + "/", Error: err.Error()}}

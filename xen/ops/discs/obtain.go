@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/xen/api"
+	"holdfast/xen/base/units"
 	"holdfast/xen/pool/cluster"
 )
 
@@ -119,7 +120,7 @@ func checkFree(file *os.File, needed int64) error {
 		return err
 	}
 	if free := room.Bavail * uint64(room.Bsize); free < uint64(needed) {
-		return fmt.Errorf("the system disk has %s free, and needs %s", api.Size(free), api.Size(uint64(needed)))
+		return fmt.Errorf("the system disk has %s free, and needs %s", units.Size(free), units.Size(uint64(needed)))
 	}
 	return nil
 }

@@ -13,6 +13,7 @@ import (
 
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/base/units"
 	"holdfast/xen/core/events"
 	"holdfast/xen/pool/cluster"
 	"holdfast/xen/vm/guestconfig"
@@ -99,7 +100,7 @@ func (c *catalogue) admit(r *v1.BeginDiscRequest) (*image, error) {
 	hasChecksum := !r.DryRun || r.Crc32 != 0
 	switch existing := c.find(i.Name); {
 	case r.Bytes > maxBytes:
-		return nil, refuse("%s is larger than the limit of %s", i.Name, api.Size(int64(maxBytes)))
+		return nil, refuse("%s is larger than the limit of %s", i.Name, units.Size(int64(maxBytes)))
 	case r.Bytes < api.DiscHeadBytes || !guestconfig.IsDiscImage(r.Head):
 		return nil, refuse("%s is not an ISO image. If it is compressed, unpack it first", i.Name)
 	case existing != nil && (existing.Bytes != i.Bytes || hasChecksum && existing.CRC32 != i.CRC32):

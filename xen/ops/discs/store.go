@@ -15,8 +15,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"holdfast/xen/api"
 	"holdfast/xen/base/iolock"
+	"holdfast/xen/base/units"
 	"holdfast/xen/disk/device"
 	"holdfast/xen/disk/snapstore"
 	"holdfast/xen/disk/staging"
@@ -79,7 +79,7 @@ func (s *store) checkRoom(images ...image) error {
 	}
 	if needed > free-holes {
 		return fmt.Errorf("it has %s free, its VMs' disks may still take %s, and the images on their way need %s with a reserve",
-			api.Size(free), api.Size(holes), api.Size(needed))
+			units.Size(free), units.Size(holes), units.Size(needed))
 	}
 	return nil
 }

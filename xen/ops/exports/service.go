@@ -11,6 +11,7 @@ import (
 
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/base/units"
 	"holdfast/xen/disk/space"
 )
 
@@ -92,7 +93,7 @@ func (s *Store) Inspect(ctx context.Context, r *connect.Request[v1.ExportSource]
 		if incomplete || r.Msg.Upload == "" {
 			code = connect.CodeFailedPrecondition
 		}
-		return nil, connect.NewError(code, fmt.Errorf("the VM's disks have %s, and do not fit on this host: %w", api.Size(diskBytes(preview)), err))
+		return nil, connect.NewError(code, fmt.Errorf("the VM's disks have %s, and do not fit on this host: %w", units.Size(diskBytes(preview)), err))
 	}
 	return connect.NewResponse(preview), nil
 }

@@ -11,6 +11,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/api"
+	"holdfast/xen/api/goal"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/core/events"
 	"holdfast/xen/core/node"
@@ -191,7 +192,7 @@ func (s *Service) reportOutcome() {
 		return
 	}
 	command := &v1.DoRequest{Order: &v1.DoRequest_Update{Update: &v1.Update{}}}
-	goal := api.GoalOf(command, &v1.DoResponse{Revision: status.Rollout.Id})
+	goal := goal.Of(command, &v1.DoResponse{Revision: status.Rollout.Id})
 	s.cfg.Operations.EndRollout(status.Rollout.Id, goal(status))
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/api"
+	"holdfast/xen/api/goal"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/core/events"
 	"holdfast/xen/core/node"
@@ -371,7 +372,7 @@ func evacuation(pool *node.Snapshot, r *record, status *v1.StatusResponse) (stri
 	if !needsEvacuation(pool, r) {
 		return "", nil
 	}
-	switch progress := api.GoalOf(maintainCommand(status.By), nil)(status); progress.State {
+	switch progress := goal.Of(maintainCommand(status.By), nil)(status); progress.State {
 	case v1.Operation_SUCCEEDED:
 		return "", nil
 	case v1.Operation_RUNNING:

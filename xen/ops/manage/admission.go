@@ -11,7 +11,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/engine/policy"
-	"holdfast/xen/api"
+	"holdfast/xen/base/units"
 	"holdfast/xen/disk/device"
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/pool/inventory"
@@ -252,5 +252,5 @@ func checkDiskSpace(spec *guestconfig.Spec, h host) error {
 	}
 	return fmt.Errorf("%s has %s free for disks, and the copy of %s needs %s plus a reserve. "+
 		"Free some space there, set a folder on a larger disk in holdfast.toml, or choose another host",
-		h.name, api.Size(*h.DiskRoom), spec.Definition.Name, api.Size(needed))
+		h.name, units.Size(*h.DiskRoom), spec.Definition.Name, units.Size(needed))
 }

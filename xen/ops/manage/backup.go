@@ -10,8 +10,8 @@ import (
 	"math"
 	"time"
 
-	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/base/units"
 	"holdfast/xen/core/events"
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/archive"
@@ -72,7 +72,7 @@ func (m *backupCommands) backUp(ctx context.Context, r request, to io.Writer) (*
 		return nil, failTransfer(p, text)
 	}
 	answer := p.answer(v1.DoResponse_DONE, fmt.Sprintf("Backed up %s as of %s: %s in %s.",
-		p.vm, instant.Format("2006-01-02 15:04:05 MST"), api.Size(counted.n), time.Since(began).Round(100*time.Millisecond)))
+		p.vm, instant.Format("2006-01-02 15:04:05 MST"), units.Size(counted.n), time.Since(began).Round(100*time.Millisecond)))
 	answer.OrderId, answer.OperationId = r.OrderId, p.record.ID()
 	p.record.Succeed(answer.Text)
 	m.cfg.Events.ActionAs(events.Backup, r.principal.Name, p.vm, "", p.action, answer.Text)

@@ -7,6 +7,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/api"
+	"holdfast/xen/base/units"
 	"holdfast/xen/pool/backup"
 )
 
@@ -49,7 +50,7 @@ func (m *backupCommands) planStoreBackup(vm, to string, report backup.Report) (*
 			return fmt.Errorf("the backup of %s was not stored in %s: %w", vm, to, err)
 		}
 		p.result = fmt.Sprintf("Backed up %s to %s as of %s: %s. It is kept until you delete it there.",
-			vm, to, api.Time(stored.Time), api.Size(stored.Bytes))
+			vm, to, units.Time(stored.Time), units.Size(stored.Bytes))
 		if file != "" {
 			p.result += " Its name is " + file + "."
 		}

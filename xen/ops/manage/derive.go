@@ -9,6 +9,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/base/units"
 	"holdfast/xen/core/events"
 	"holdfast/xen/disk/archive"
 	"holdfast/xen/disk/snapstore"
@@ -122,7 +123,7 @@ func (m *importCommands) planDerived(r request, d *derivation) (*plan, error) {
 	}
 	how := "from " + d.what + " " + m.describePlace(p)
 	p.action, p.result = "create "+p.vm+" "+how, p.vm+" was created "+how+"."
-	p.impact = fmt.Sprintf("%s boots, and its disks take up to %s. Other VMs keep running.", p.vm, api.Size(d.vm.size()))
+	p.impact = fmt.Sprintf("%s boots, and its disks take up to %s. Other VMs keep running.", p.vm, units.Size(d.vm.size()))
 	switch {
 	case len(d.vm.candidate.spec.NICs) == 0:
 	case d.vm.Disconnected: // admitStaged has said so

@@ -9,6 +9,7 @@ import (
 	"holdfast/engine/pool"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/base/units"
 	"holdfast/xen/core/events"
 )
 
@@ -27,7 +28,7 @@ func (m *recoveryCommands) planFailOver(r request) (*plan, error) {
 	p.action = fmt.Sprintf("start %s on %s from its recovery copy", p.vm, on)
 	p.result = fmt.Sprintf("%s is starting on %s from its recovery copy.", p.vm, on)
 	if state.CompleteUntil != nil {
-		p.result += fmt.Sprintf(" It has all writes until %s.", api.Time(state.CompleteUntil.AsTime()))
+		p.result += fmt.Sprintf(" It has all writes until %s.", units.Time(state.CompleteUntil.AsTime()))
 	}
 	p.consequence = fmt.Sprintf("%s\n%s will boot on %s from that copy. The writes that it lacks are LOST.\n%s"+
 		"Only you can know whether %s is off. If it is still running, %s then runs twice, and you must later give up one of its copies.",

@@ -8,6 +8,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/api"
+	"holdfast/xen/api/goal"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/pool/activity"
 )
@@ -163,7 +164,7 @@ func (f *follower) judge(status *v1.StatusResponse, e *effect) *v1.Operation {
 	if e.command.Kind == model.CommandLeave && (members.All() & members.Leaving).Has(e.command.Node) {
 		// A goal knows a member by its name, which invite --replace changes, perhaps even since this status was made.
 		name := f.node.MemberName(e.command.Node)
-		e.goal = api.GoalOf(&v1.DoRequest{Order: &v1.DoRequest_Leave{Leave: &v1.AboutMember{Member: name}}}, nil)
+		e.goal = goal.Of(&v1.DoRequest{Order: &v1.DoRequest_Leave{Leave: &v1.AboutMember{Member: name}}}, nil)
 		if !slices.ContainsFunc(status.Members, func(m *v1.Member) bool { return m.Name == name }) {
 			return &v1.Operation{State: v1.Operation_RUNNING, Text: name + " is leaving the pool."}
 		}

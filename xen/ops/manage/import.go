@@ -14,6 +14,7 @@ import (
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/base/iolock"
+	"holdfast/xen/base/units"
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/device"
 	"holdfast/xen/disk/staging"
@@ -272,7 +273,7 @@ func (m *importCommands) checkImport(vm *newVM) error {
 		return inadmissible(fmt.Errorf("%s has %d MiB of free memory, and %s needs %d MiB", self.name, self.Free>>20, vm.Vm, c.spec.MemoryNeeded()>>20))
 	case vm.Folder == "" && !vm.spaceChecked && self.DiskRoom != nil && !device.Fits(vm.size(), *self.DiskRoom): // holes may be filled later
 		return inadmissible(fmt.Errorf("%s has %s free for disks, and %s needs %s plus a reserve. Free some space there, "+
-			"or choose another host", self.name, api.Size(*self.DiskRoom), vm.Vm, api.Size(vm.size())))
+			"or choose another host", self.name, units.Size(*self.DiskRoom), vm.Vm, units.Size(vm.size())))
 	}
 	return m.checkIdentity(c.spec)
 }

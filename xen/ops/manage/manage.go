@@ -13,7 +13,7 @@
 // describes the rest.
 //
 // From begin on, an operation has a record that every member shows. The answer says that the pool has decided. If the command has a
-// goal (see api.GoalOf), the follower keeps the record running until a status shows that goal reached, or out of reach.
+// goal (see goal.Of), the follower keeps the record running until a status shows that goal reached, or out of reach.
 //
 // table.go has one row for each command. Related commands are the methods of one type, such as recoveryCommands, over the shared
 // core. To add a command, add its message to the API schema, write its planner, and add its row here and in package activity.

@@ -3,7 +3,7 @@ package manage
 import (
 	"strings"
 
-	"holdfast/xen/api"
+	"holdfast/xen/api/goal"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/pool/operations"
 )
@@ -48,7 +48,7 @@ func (m *runner) answer(op *operation, answer *v1.DoResponse) {
 	if op.failed {
 		outcome.State = v1.Operation_FAILED
 	}
-	switch goal := api.GoalOf(op.request, answer); {
+	switch goal := goal.Of(op.request, answer); {
 	case answer.State != v1.DoResponse_DONE:
 	case answer.Staged != nil:
 		outcome.State = v1.Operation_RUNNING

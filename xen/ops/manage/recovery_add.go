@@ -14,6 +14,7 @@ import (
 	"holdfast/engine/pool"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/base/units"
 	"holdfast/xen/core/events"
 	"holdfast/xen/core/node"
 	"holdfast/xen/hypervisor"
@@ -71,7 +72,7 @@ func checkAddRecovery(add *v1.AddRecovery) error {
 		return invalid("The recovery point objective must be from 1ms to 24h, not %v.", target)
 	}
 	if bits := add.GetBandwidthBitsPerSecond(); bits != 0 && bits < minRecoveryBandwidth {
-		return invalid("The bandwidth must be at least %s, not %s.", api.BitRate(minRecoveryBandwidth), api.BitRate(bits))
+		return invalid("The bandwidth must be at least %s, not %s.", units.BitRate(minRecoveryBandwidth), units.BitRate(bits))
 	}
 	for _, name := range slices.Sorted(maps.Values(add.Bridges.GetNames())) {
 		if !bridgeName.MatchString(name) {
@@ -101,7 +102,7 @@ func addRecoveryLine(r request) string {
 	case *bits == 0:
 		words = append(words, "--bandwidth", "none")
 	default:
-		words = append(words, "--bandwidth", api.BitRate(*bits))
+		words = append(words, "--bandwidth", units.BitRate(*bits))
 	}
 	names := add.Bridges.GetNames()
 	for _, from := range slices.Sorted(maps.Keys(names)) {

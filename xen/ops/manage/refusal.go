@@ -50,7 +50,7 @@ func (e answerError) permanent() answerError {
 
 // isTemporary reports whether an answer is a refusal that may end by itself.
 func isTemporary(answer *v1.DoResponse) bool {
-	return answer.State == v1.DoResponse_REFUSED && api.Temporary(answer.Code) && !answer.Permanent
+	return answer.State == v1.DoResponse_REFUSED && refusal.IsTemporary(answer.Code) && !answer.Permanent
 }
 
 // refusalOf returns the refusal for a conflict with something that is under way, or nil if there is none.

@@ -7,6 +7,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/api"
+	"holdfast/xen/base/units"
 	"holdfast/xen/disk/space"
 	"holdfast/xen/ops/replace"
 	"holdfast/xen/pool/catalogue"
@@ -69,7 +70,7 @@ func (m *backupCommands) inspectRevert(ctx context.Context, r request) (planner,
 		case unreadable != nil:
 			return nil, refuse(model.CodeInvalid, fmt.Sprintf("%s cannot read %s: %v.", m.node.SelfName(), what, unreadable), list)
 		case copied > 0 && r.DryRun:
-			p.warning = fmt.Sprintf(" %s cannot use reflinks, so %s is off while its data, about %s, is copied.", m.node.SelfName(), p.vm, api.Size(copied))
+			p.warning = fmt.Sprintf(" %s cannot use reflinks, so %s is off while its data, about %s, is copied.", m.node.SelfName(), p.vm, units.Size(copied))
 		}
 		warning, err := m.checkIntact(p.vm, &entry)
 		if err != nil {

@@ -12,6 +12,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/api"
 	"holdfast/xen/base/names"
+	"holdfast/xen/base/units"
 	"holdfast/xen/core/events"
 	"holdfast/xen/disk/claim"
 	"holdfast/xen/disk/snapshot"
@@ -61,13 +62,13 @@ func (m *backupCommands) inspectTakeSnapshot(ctx context.Context, r request) (pl
 		if why != "" {
 			p.warning += fmt.Sprintf(" %s would not get the snapshot yet: %s.", m.node.MemberName(other), why)
 		}
-		p.impact = fmt.Sprintf("%s The snapshot shares its data with %s, and grows to at most %s as that is overwritten.", noImpact, p.vm, api.Size(cost.Shared))
+		p.impact = fmt.Sprintf("%s The snapshot shares its data with %s, and grows to at most %s as that is overwritten.", noImpact, p.vm, units.Size(cost.Shared))
 		if cost.Shared == 0 {
 			p.impact = fmt.Sprintf("%s The disks of %s are empty, so the snapshot takes almost no space.", noImpact, p.vm)
 		}
 		if cost.Written > 0 {
 			p.impact = fmt.Sprintf("%s cannot use reflinks for %s, so it copies up to %s, which takes about %s at %s/s. The VM's disks are slower meanwhile.",
-				m.node.SelfName(), p.vm, api.Size(cost.Written), events.Duration(time.Duration(1+cost.Written/assumedCopyRate)*time.Second), api.Size(assumedCopyRate))
+				m.node.SelfName(), p.vm, units.Size(cost.Written), events.Duration(time.Duration(1+cost.Written/assumedCopyRate)*time.Second), units.Size(assumedCopyRate))
 		}
 		return p, nil
 	}, nil

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"holdfast/engine/model"
-	"holdfast/xen/api"
 	"holdfast/xen/base/names"
+	"holdfast/xen/base/units"
 	"holdfast/xen/core/events"
 	"holdfast/xen/pool/policyfile"
 	"holdfast/xen/pool/settings"
@@ -52,7 +52,7 @@ func (m *core) describeInherited(vm string) (text string) {
 		text = fmt.Sprintf(" %s inherits what the policies have for its name: %s.", vm, events.List(inherited))
 	}
 	if until, muted := m.mutedUntil(vm); muted { // an earlier release, or a removal that was interrupted, has left it
-		text += fmt.Sprintf(" Alerts about %s are muted until %s.", vm, api.Time(until))
+		text += fmt.Sprintf(" Alerts about %s are muted until %s.", vm, units.Time(until))
 	}
 	return text
 }

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"strings"
 
-	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/base/units"
 )
 
 // platform is what a result holds for. It is stored with that.
@@ -89,7 +89,7 @@ func (s *Service) collect(pattern string, value func(name string) string) (value
 func (m *machine) describe(name string) *v1.QualifiedHost {
 	h := &v1.QualifiedHost{Name: name, RunsHvm: m.QEMU != ""}
 	for _, fact := range [][2]string{
-		{"Model", m.Model}, {"Firmware", m.Firmware}, {"CPU", m.CPU}, {"Logical CPUs", fmt.Sprint(m.CPUs)}, {"Memory", api.Size(m.Memory)},
+		{"Model", m.Model}, {"Firmware", m.Firmware}, {"CPU", m.CPU}, {"Logical CPUs", fmt.Sprint(m.CPUs)}, {"Memory", units.Size(m.Memory)},
 		{"Disks", strings.Join(m.Disks, ", ")}, {"NIC drivers", strings.Join(m.NICs, ", ")},
 		{"Xen", m.Xen}, {"Kernel", m.Kernel}, {"QEMU", m.QEMU}, {"Holdfast", m.Holdfast},
 	} {

@@ -11,6 +11,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/api"
+	"holdfast/xen/base/units"
 	"holdfast/xen/core/events"
 	"holdfast/xen/pool/operations"
 	"holdfast/xen/pool/policyfile"
@@ -152,7 +153,7 @@ func (s *Scheduler) store(j *job) (r result, err error) {
 }
 
 func (s *Scheduler) succeeded(j *job, stored result) {
-	text := fmt.Sprintf("Backed up %s to %s: %s.", j.vm, j.To, api.Size(stored.bytes))
+	text := fmt.Sprintf("Backed up %s to %s: %s.", j.vm, j.To, units.Size(stored.bytes))
 	defer j.operation().Succeed(text)
 
 	var schedule policyfile.Schedule
@@ -174,7 +175,7 @@ func (s *Scheduler) succeeded(j *job, stored result) {
 		return
 	}
 	s.cfg.Metrics.Backup(j.vm, true, stored.instant)
-	s.cfg.Events.Say(events.BackupStored, j.vm, "", j.host, api.Time(stored.instant), j.To, api.Size(stored.bytes))
+	s.cfg.Events.Say(events.BackupStored, j.vm, "", j.host, units.Time(stored.instant), j.To, units.Size(stored.bytes))
 	if schedule == j.Schedule { // otherwise more may have to be kept now
 		s.prune(j, stored, notPruned)
 	}

@@ -14,6 +14,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
+	"holdfast/xen/base/names"
 	"holdfast/xen/core/node"
 	"holdfast/xen/member"
 	"holdfast/xen/member/link"
@@ -32,7 +33,7 @@ func (e RefusedError) Error() string { return string(e) }
 
 // Invite returns a token with which one machine can join. It also removes expired invitations. It is not for the loop.
 func (c *Cluster) Invite(ctx context.Context, role member.Role, name string) (string, error) {
-	if err := member.CheckName(name); err != nil && name != "" {
+	if err := names.Check(name); err != nil && name != "" {
 		return "", RefusedError(err.Error())
 	}
 	n := c.node
@@ -122,7 +123,7 @@ func (c *Cluster) redeem(m *link.Member, secret []byte) (role member.Role, err e
 		// The log reports a write as done if an identical one came first, so two machines could both delete the invitation. Instead,
 		// each replaces it with an expired one of its own.
 		all[i] = member.Invitation{Digest: []byte(rand.Text())}
-		return c.node.Write(invitationsKey, all), cmp.Or(member.CheckName(m.Name), c.checkVacancy(m.Name, role))
+		return c.node.Write(invitationsKey, all), cmp.Or(names.Check(m.Name), c.checkVacancy(m.Name, role))
 	})
 	return role, err
 }

@@ -135,14 +135,6 @@ func count(c *reports.Campaign, p *Plan, r *Result) {
 	c.Pools[i].Seeds++
 }
 
-// Draw, Parse and Reduction are for the program, which cannot import this package.
-
-// Draw is the function of that name.
-func (Runner) Draw(seed uint64) *Plan { return Draw(seed) }
-
-// Parse is the function of that name.
-func (Runner) Parse(file, text string) (*Plan, error) { return Parse(file, text) }
-
 // Reduction returns one that runs its candidates with r, and tells progress how many steps are left.
 func (r Runner) Reduction(progress func(steps int)) *Reduction {
 	return &Reduction{Progress: func(p *Plan) { progress(len(p.Steps)) }, Run: func(ctx context.Context, p *Plan) (Result, error) {

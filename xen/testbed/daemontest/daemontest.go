@@ -93,7 +93,7 @@ type Member struct {
 	// Helper is that of daemon.Config, from the next Start on.
 	Helper api.Helper
 	// Remote is that of daemon.Config, from the next Start on.
-	Remote daemon.Remote
+	Remote member.API
 	// Backups and BackupRoots are those of daemon.Config, from the next Start on.
 	Backups     member.Destinations
 	BackupRoots []string

@@ -5,7 +5,7 @@ import (
 	"os"
 	"slices"
 
-	"holdfast/xen/api"
+	"holdfast/xen/base/units"
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/claim"
 	"holdfast/xen/disk/device"
@@ -85,7 +85,7 @@ func (s *Store) CheckGrowth(definition hypervisor.Definition, grown *hypervisor.
 		}
 	}
 	if room, err := s.space.Room(s.Folder()); err == nil && s.space.Reserved(s.Folder()) > 0 && !device.Fits(more, room) {
-		return fmt.Errorf("only %s in %s is free and not reserved for the VMs. Delete snapshots, or add space", api.Size(room), s.Folder())
+		return fmt.Errorf("only %s in %s is free and not reserved for the VMs. Delete snapshots, or add space", units.Size(room), s.Folder())
 	}
 	return nil
 }

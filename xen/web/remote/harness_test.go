@@ -18,7 +18,7 @@ import (
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	rpc "holdfast/xen/api/holdfast/v1/holdfastv1connect"
-	"holdfast/xen/daemon"
+	"holdfast/xen/member"
 	"holdfast/xen/testbed/daemontest"
 )
 
@@ -34,7 +34,7 @@ type pool struct {
 func startPool(t *testing.T) *pool {
 	p := &pool{Pool: daemontest.Start(t), t: t, urls: map[*daemontest.Member]string{}}
 	for m, port := range map[*daemontest.Member]string{p.B: "9481", p.W: "9482"} {
-		m.Remote = daemon.Remote{Listen: "127.0.0.1:" + port}
+		m.Remote = member.API{Listen: "127.0.0.1:" + port}
 	}
 	p.restart(p.B)
 	p.restart(p.W)

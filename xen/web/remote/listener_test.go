@@ -27,7 +27,7 @@ import (
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	rpc "holdfast/xen/api/holdfast/v1/holdfastv1connect"
-	"holdfast/xen/daemon"
+	"holdfast/xen/member"
 	"holdfast/xen/testbed/daemontest"
 )
 
@@ -69,7 +69,7 @@ func whenClosed(conn net.Conn) chan string {
 func TestOffUntilEnabled(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
 		p := &pool{Pool: daemontest.Start(t), t: t}
-		p.B.Remote, p.W.Remote = daemon.Remote{Listen: "off"}, daemon.Remote{Listen: "127.0.0.1:9482"}
+		p.B.Remote, p.W.Remote = member.API{Listen: "off"}, member.API{Listen: "127.0.0.1:9482"}
 		p.restart(p.B)
 		p.restart(p.W)
 		listening := func() []bool {
@@ -243,7 +243,7 @@ func TestRealSockets(t *testing.T) {
 	t.Parallel()
 	p := &pool{Pool: daemontest.Start(t), t: t}
 	for _, m := range []*daemontest.Member{p.A, p.B, p.W} {
-		m.Remote, m.Patience = daemon.Remote{Listen: "127.0.0.1:0"}, 5
+		m.Remote, m.Patience = member.API{Listen: "127.0.0.1:0"}, 5
 		p.restart(m)
 	}
 	p.set("remote.enabled", "on")

@@ -10,10 +10,10 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"holdfast/xen/api"
+	"holdfast/xen/base/units"
 )
 
-// AcceptDays has all duration flags of some commands, and of their subcommands, use api.ParseDuration.
+// AcceptDays has all duration flags of some commands, and of their subcommands, use units.ParseDuration.
 func AcceptDays(commands ...*cobra.Command) {
 	for _, cmd := range commands {
 		cmd.Flags().VisitAll(func(f *pflag.Flag) {
@@ -32,7 +32,7 @@ func AcceptDays(commands ...*cobra.Command) {
 type duration struct{ pflag.Value }
 
 func (v duration) Set(text string) error {
-	d, err := api.ParseDuration(text)
+	d, err := units.ParseDuration(text)
 	if err != nil {
 		return err
 	}
@@ -54,7 +54,7 @@ func (v memory) Set(text string) error {
 	if v.Value.Set(text) == nil {
 		return nil
 	}
-	mib, err := api.ParseMemory(text)
+	mib, err := units.ParseMemory(text)
 	if err != nil {
 		return err
 	}

@@ -1,22 +1,11 @@
-package api
+package units
 
 import (
 	"fmt"
 	"math"
 	"strconv"
 	"time"
-
-	"holdfast/xen/base/units"
 )
-
-// ParseSize returns the bytes of a size as operators write it: "500M", "20GB", "1.5 TiB". All units are powers of 1024.
-func ParseSize(text string) (uint64, error) { return units.ParseSize(text) }
-
-// ParseMemory is like ParseSize, but returns MiB, which is also the unit of a bare number.
-func ParseMemory(text string) (uint64, error) { return units.ParseMemory(text) }
-
-// ParseDuration returns a duration as operators write it: "30s", "1h30m", "7d".
-func ParseDuration(text string) (time.Duration, error) { return units.ParseDuration(text) }
 
 // Age returns the age of a recovery copy, which is given in milliseconds, as people read it: "0.3s", "42s", "1h5m0s". It rounds up,
 // so that no copy seems newer than it is.
