@@ -9,27 +9,17 @@ import (
 
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/member"
+	"holdfast/xen/member/cabling"
 )
 
 var links = []string{"a1", "a2"}
-
-// linkStanza is also written and parsed by xen/member/cabling, which this package cannot import.
-const linkStanza = "# A replication link of Holdfast.\nauto %s\niface %s inet static\n    address %s\n"
-
-// jumboOption follows linkStanza, and does at each boot what allowJumboFrames does. Package cabling has the same, and explains it.
-const jumboOption = "    post-up ip route change %s dev $IFACE proto kernel scope link src %s mtu 1500 advmss 8960" +
-	" && ip link set dev $IFACE mtu 9000 || true\n"
 
 func linkFile(link string) string { return interfacesFolder + "/holdfast-" + link }
 
 // assignedTo returns what a link's file says, or nothing.
 func (m machine) assignedTo(link string) (nic string, address netip.Prefix) {
-	var text string
-	if _, err := fmt.Sscanf(contents(m.path(linkFile(link))), linkStanza, &nic, &nic, &text); err != nil {
-		return "", netip.Prefix{}
-	}
-	address, _ = netip.ParsePrefix(text)
-	return nic, address
+	end := cabling.ParseEnd(contents(m.path(linkFile(link))))
+	return end.NIC, end.Address
 }
 
 // addLink leaves the daemon running, because the pool restarts its members in turn. The daemon pins the NIC's name.
@@ -64,7 +54,7 @@ func (m machine) addLink(link *v1.HelperRequest_Link) (string, error) {
 	if _, old := m.assignedTo(link.Name); old != address && slices.Contains(nic.networks(), old) {
 		m.Do("ip", "address", "delete", old.String(), "dev", nic.Name)
 	}
-	m.Write(linkFile(link.Name), fmt.Sprintf(linkStanza, nic.Name, nic.Name, address)+fmt.Sprintf(jumboOption, address.Masked(), address.Addr()))
+	m.Write(linkFile(link.Name), cabling.End{NIC: nic.Name, Address: address}.FileText())
 	m.Do("ip", "address", "replace", address.String(), "dev", nic.Name)
 	// A probe of the cabling that was killed has left ARP off.
 	m.Do("ip", "link", "set", "dev", nic.Name, "arp", "on", "up")

@@ -29,14 +29,24 @@ const stanza = "# A replication link of Holdfast.\nauto %s\niface %s inet static
 func (h Host) file(link string) string { return filepath.Join(h.Folder, "holdfast-"+link) }
 
 // assigned returns what a link's file says, or the zero End.
-func (h Host) assigned(link string) (end End) {
+func (h Host) assigned(link string) End {
 	text, _ := os.ReadFile(h.file(link)) // a missing file does not parse
+	return ParseEnd(string(text))
+}
+
+// ParseEnd returns what the text of a link's file says, or the zero End.
+func ParseEnd(text string) (end End) {
 	var address string
-	if _, err := fmt.Sscanf(string(text), stanza, &end.NIC, &end.NIC, &address); err != nil {
+	if _, err := fmt.Sscanf(text, stanza, &end.NIC, &end.NIC, &address); err != nil {
 		return End{}
 	}
 	end.Address, _ = netip.ParsePrefix(address)
 	return end
+}
+
+// FileText returns the text of a link's file.
+func (e End) FileText() string {
+	return fmt.Sprintf(stanza+jumboOption, e.NIC, e.NIC, e.Address, e.Address.Masked(), e.Address.Addr())
 }
 
 // Assign gives a link a NIC and an address, now and after each boot, in place of what it had. The zero End only removes that.
@@ -66,9 +76,7 @@ func (h Host) add(link string, end End) error {
 	if err != nil {
 		return err
 	}
-	text := fmt.Appendf(nil, stanza, end.NIC, end.NIC, end.Address)
-	text = fmt.Appendf(text, jumboOption, end.Address.Masked(), end.Address.Addr())
-	if err := member.ReplaceFile(h.file(link), text, 0o644); err != nil {
+	if err := member.ReplaceFile(h.file(link), []byte(end.FileText()), 0o644); err != nil {
 		return err
 	}
 	// A probe that was killed has left ARP off.
