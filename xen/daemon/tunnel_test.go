@@ -75,6 +75,21 @@ func TestRedirectionFollowsNewKeys(t *testing.T) {
 	}
 }
 
+func TestTunnelRecoversFromClocksThatGoBack(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		p := startWithTunnel(t)
+		a := wireGuardOf(p.A)
+		time.Sleep(time.Minute)
+		partner := a.Peers()[0].Address
+		a.RefuseHandshakes()
+		wireGuardOf(p.B).RefuseHandshakes()
+		require.False(t, a.Reaches(partner))
+		time.Sleep(5 * time.Minute)
+		require.True(t, a.Reaches(partner))
+		require.Empty(t, p.W.Status().ToDo)
+	})
+}
+
 func TestHostThatLeavesLosesItsTunnel(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
 		p := daemontest.Start(t)

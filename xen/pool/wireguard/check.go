@@ -9,6 +9,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/core/health"
+	"holdfast/xen/hypervisor"
 )
 
 const (
@@ -80,6 +81,20 @@ func (k *Keeper) check(id model.NodeID, p *peer, f facts, exchange bool) {
 	if probed && !p.exchangeDue || p.failures >= maxFailures {
 		p.checkAt = began.Add(probeInterval)
 	}
+	if errors.Is(err, errUnanswered) && p.failures%maxFailures == 0 {
+		k.addAnew(p)
+	}
+}
+
+// addAnew makes WireGuard forget a peer's last handshake. It refuses any with an earlier time, so no session could begin after both
+// hosts' clocks have been set back. mu is held.
+func (k *Keeper) addAnew(p *peer) {
+	if k.applied == nil { // the next round of failures comes back to it
+		return
+	}
+	others := slices.DeleteFunc(k.applied, func(other hypervisor.TunnelPeer) bool { return other.Address == p.address })
+	k.applied = nil
+	_ = errors.Join(k.cfg.Device.SetPeers(others), k.apply()) // as in refresh
 }
 
 func (k *Keeper) withTimeout(do func(context.Context) error) error {

@@ -29,6 +29,7 @@ type WireGuard struct {
 	key     hypervisor.TunnelKey
 	peers   []hypervisor.TunnelPeer
 	blocked bool
+	refused []netip.Addr // peers whose handshakes are older than their last one
 }
 
 // NewWireGuard returns a host's device, which is not open yet.
@@ -61,6 +62,7 @@ func (w *WireGuard) SetPeers(peers []hypervisor.TunnelPeer) error {
 		}
 	}
 	w.peers = peers
+	w.refused = slices.DeleteFunc(w.refused, func(a netip.Addr) bool { return w.peer(a).Key.IsZero() })
 	return nil
 }
 
@@ -88,7 +90,20 @@ func (w *WireGuard) Reaches(peer netip.Addr) bool {
 	if w.blocked || key.IsZero() {
 		return false
 	}
-	return other == nil || !other.blocked && other.key == key && other.peer(w.self).Key == w.key
+	if other == nil {
+		return true
+	}
+	noHandshake := slices.Contains(w.refused, peer) && slices.Contains(other.refused, w.self)
+	return !noHandshake && !other.blocked && other.key == key && other.peer(w.self).Key == w.key
+}
+
+// RefuseHandshakes acts as if the clocks of its peers had been set back. That lasts for as long as they are its peers.
+func (w *WireGuard) RefuseHandshakes() {
+	w.mesh.mu.Lock()
+	defer w.mesh.mu.Unlock()
+	for _, p := range w.peers {
+		w.refused = append(w.refused, p.Address)
+	}
 }
 
 // Peers returns the hosts whose keys it has.
