@@ -360,7 +360,7 @@ func (p *parts) openWireGuard(cfg *Config) {
 
 func (p *parts) openDisruptions(cfg *Config) {
 	p.upgrade = upgrade.New(upgrade.Config{
-		Node: p.node, Events: p.events, Cluster: p.cluster, Inventory: p.inventory, Status: p.status,
+		Node: p.node, Events: p.events, Cluster: p.cluster, Inventory: p.inventory, Status: p.status, Activity: p.activity,
 		Version: cfg.Version, Boot: cfg.Boot, Installed: cfg.Installed, Restart: cfg.Restart, BeforeRestart: p.guests.TrimVolumes,
 	})
 	p.power = power.New(power.Config{

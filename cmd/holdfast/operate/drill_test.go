@@ -107,6 +107,10 @@ func TestDrillOfTheOwnHostOutlivesTheCommand(t *testing.T) {
 		require.Contains(t, errs, "w measures the drill")
 		time.Sleep(3 * time.Second)
 		require.Equal(t, "A drill of b is running.", commandOf(t, ms.A, restartOf("w")).Text)
+		activities := ms.W.Status().Activities
+		require.Len(t, activities, 1)
+		require.Equal(t, "a drill of b is running", activities[0].Text)
+		require.Subset(t, activities[0].Refuses, []string{"drill", "restart_daemon"})
 		out, _, code := holdfast(t, ms.A.Socket, "drill")
 		require.Zero(t, code)
 		require.Regexp(t, `db +ft +\d\.\d s +kept running`, out)

@@ -104,7 +104,7 @@ func (r *Runner) startHere(ctx context.Context, _ model.NodeID, q *Request) (*up
 		return nil, err
 	}
 	var p *plan
-	release, err := r.cfg.Upgrade.Reserve(ctx, "A drill of "+host+" is running.", func(s *upgrade.Survey) (err error) {
+	release, err := r.cfg.Upgrade.Reserve(ctx, "a drill of "+host+" is running", func(s *upgrade.Survey) (err error) {
 		if p, err = r.plan(ctx, s, q.Host); err == nil && p.boot != q.Boot {
 			return upgrade.Refuse(model.CodeChanged, "holdfast status", "%s has booted since this drill was requested.", host)
 		}

@@ -426,7 +426,7 @@ func (s *Service) goAway(ctx context.Context, pool *node.Snapshot, r *record, st
 			return err
 		}
 	}
-	release, err := s.cfg.Upgrade.Reserve(ctx, fmt.Sprintf("The %s of %s is under way.", r.Work, status.By), func(survey *upgrade.Survey) error {
+	release, err := s.cfg.Upgrade.Reserve(ctx, fmt.Sprintf("the %s of %s is under way", r.Work, status.By), func(survey *upgrade.Survey) error {
 		if m := survey.Member(pool.Self()); m.Problem != "" {
 			return failure("the daemon that is installed would not start: " + m.Problem)
 		}

@@ -87,7 +87,7 @@ func (c *Coordinator) restartSelf(ctx context.Context, _ model.NodeID, r *restar
 	if err := c.node.Do(func() { self.Name = c.node.SelfName() }); err != nil {
 		return nil, err
 	}
-	release, err := c.Reserve(ctx, "The daemon of "+self.Name+" is restarting.", func(s *Survey) error {
+	release, err := c.Reserve(ctx, "the daemon of "+self.Name+" is restarting", func(s *Survey) error {
 		self = s.Member(s.self)
 		return s.checkRestart(self)
 	})

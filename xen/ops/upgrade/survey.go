@@ -50,8 +50,8 @@ func (c *Coordinator) state(ctx context.Context, _ model.NodeID, _ *struct{}) (*
 		return nil, err
 	}
 	state := &State{Daemon: c.inspect(ctx), Version: c.cfg.Version, CanRestart: c.cfg.Restart != nil, Shortfall: api.Shortfall(s)}
-	if busy := c.busy.Load(); busy != nil {
-		state.Busy = *busy
+	if reserved := c.cfg.Activity.Reservation(); reserved != nil {
+		state.Busy = reserved.Text
 	} else if time.Since(c.started) < settleTime {
 		state.Busy = "The daemon of " + s.By + " has only just started."
 	}
@@ -150,18 +150,13 @@ func (s *Survey) Obstacle() *Refusal {
 	return s.Degraded()
 }
 
-// Reserve claims the pool for a disruption, which a sentence describes, until release is called or the daemon ends. check decides
-// from a survey whether the disruption may begin, and must heed Survey.Obstacle.
-//
-// A member marks itself as busy before it asks the others, so of two that try at once at least one sees the other. A daemon that
-// has ended does not answer, and its successor is busy for settleTime. No lock is stored, so none can be left behind.
+// Reserve is activity.Tracker.Reserve for the whole pool. check decides from a survey whether the disruption may begin, and must heed
+// Survey.Obstacle. A daemon that has ended does not answer, and its successor is busy for settleTime.
 func (c *Coordinator) Reserve(ctx context.Context, what string, check func(*Survey) error) (release func(), err error) {
-	for !c.busy.CompareAndSwap(nil, &what) {
-		if other := c.busy.Load(); other != nil {
-			return nil, Refuse(model.CodeBusy, "holdfast status", "%s", *other)
-		}
+	release, conflict := c.cfg.Activity.Reserve(what)
+	if conflict != nil {
+		return nil, Refuse(model.CodeBusy, conflict.Next, "%s", conflict.Text)
 	}
-	release = func() { c.busy.Store(nil) }
 	s, err := c.Survey(ctx)
 	if err == nil {
 		for i := range s.Members {

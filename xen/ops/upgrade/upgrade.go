@@ -1,5 +1,5 @@
-// Package upgrade restarts the daemons of a pool one at a time, so that they run the version that is installed. It also keeps other
-// planned disruptions, such as a drill, from overlapping with a restart or with each other: see Coordinator.Reserve.
+// Package upgrade restarts the daemons of a pool one at a time, so that they run the version that is installed. It also asks all
+// members whether a planned disruption, such as a restart or a drill, may begin: see Coordinator.Reserve.
 //
 // It stores nothing but a mute in the pool's log, and never installs anything. Its state is in atomic values, so no method is for the
 // node's loop.
@@ -17,6 +17,7 @@ import (
 	"holdfast/xen/core/events"
 	"holdfast/xen/core/node"
 	"holdfast/xen/observe/status"
+	"holdfast/xen/pool/activity"
 	"holdfast/xen/pool/cluster"
 	"holdfast/xen/pool/inventory"
 	"holdfast/xen/pool/settings"
@@ -29,6 +30,7 @@ type Config struct {
 	Cluster   *cluster.Cluster
 	Inventory *inventory.Inventory
 	Status    *status.Reporter
+	Activity  *activity.Tracker
 	// BeforeRestart is called outside the loop, as the last thing before Restart.
 	BeforeRestart func()
 
@@ -45,7 +47,6 @@ type Coordinator struct {
 	started time.Time
 
 	daemon atomic.Pointer[cluster.Daemon] // as last inspected
-	busy   atomic.Pointer[string]         // the disruption for which this member has reserved the pool
 }
 
 // New returns a Coordinator, and registers it with the cluster.
@@ -110,7 +111,7 @@ func (c *Coordinator) endMute(ctx context.Context) {
 	own := func(m settings.Mute) bool {
 		return m.Name == name && m.Kind == settings.Planned && m.Reason == muteReason
 	}
-	if c.busy.Load() != nil || !slices.ContainsFunc(mutes, own) {
+	if c.cfg.Activity.Reservation() != nil || !slices.ContainsFunc(mutes, own) {
 		return
 	}
 	if s, err := c.cfg.Status.Status(ctx); err == nil && api.Shortfall(s) == "" {

@@ -5,8 +5,8 @@
 //	this host's volumes ───┘                              ▲
 //	                     commands, schedules, policies, status and the console ask
 //
-// Nothing is stored, and nothing is locked: an activity is derived anew from state that exists anyway. So none outlives its cause, and
-// the work of a member that has failed holds nothing up. The engine never asks, so a failover never waits.
+// Nothing is stored: an activity is derived anew from state that exists anyway, or reserved in a daemon's memory. So none outlives its
+// cause, and the work of a member that has failed holds nothing up. The engine never asks, so a failover never waits.
 //
 // The records of other members can lag. An answer is therefore no proof, and whatever destroys data still checks the VM's generation
 // and the proofs of R11.
@@ -46,13 +46,15 @@ const (
 	PoweringDown
 	// Updating is too: its members are taking turns to reboot.
 	Updating
+	// Disrupting: a drill, the restart of a daemon or a reboot takes a member away. Only the member that has reserved the pool for it knows.
+	Disrupting
 )
 
 // phaseNames are those of the API. Members also exchange them in operations' records, so they never change.
 var phaseNames = map[Phase]string{
 	Reading: "reading", Snapshotting: "snapshotting", Restarting: "restarting", Staging: "staging", Keeping: "keeping", Writing: "writing",
 	Stalled: "stalled", Resyncing: "resyncing", Choosing: "choosing", Maintenance: "maintenance", Leaving: "leaving",
-	PoweringDown: "powering-down", Updating: "updating",
+	PoweringDown: "powering-down", Updating: "updating", Disrupting: "disrupting",
 }
 
 // String returns the name of a single phase, and "" for none.
@@ -80,6 +82,8 @@ type Activity struct {
 	Host model.NodeID
 	// Operation is the ID of the record that follows it, and Command that record's command. Both may be empty.
 	Operation, Command string
+	// Text says what a disruption is. It is empty in all other phases.
+	Text string
 }
 
 // Request is something that is about to be done.

@@ -82,7 +82,7 @@ var (
 	// After the decision it would hand back half of an image.
 	removesVM = row{cancel: Staging, refuse: brieflyOff}
 	// The work of the daemon would be lost with it, although these commands promise that VMs notice nothing.
-	endsDaemon = row{refuse: Staging | Keeping | Writing | Updating}
+	endsDaemon = row{refuse: Staging | Keeping | Writing | Updating | Disrupting}
 	// A member may go away at any moment of these, and a job would be cut short.
 	changesMachine = row{refuse: PoweringDown | Updating}
 )

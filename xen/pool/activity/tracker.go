@@ -3,6 +3,7 @@ package activity
 import (
 	"context"
 	"slices"
+	"sync/atomic"
 
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
@@ -25,10 +26,12 @@ type Config struct {
 	Updating func() bool
 }
 
-// Tracker derives the activities that one member knows of. It has no state of its own.
+// Tracker derives the activities that one member knows of.
 type Tracker struct {
 	cfg  Config
 	node *node.Node
+
+	reserved atomic.Pointer[Activity]
 }
 
 // New returns a Tracker.
@@ -101,6 +104,9 @@ func (t *Tracker) derive(vms []pool.Config) (all []Activity) {
 	}
 	if t.cfg.Updating() {
 		all = append(all, Activity{Phase: Updating})
+	}
+	if reserved := t.reserved.Load(); reserved != nil {
+		all = append(all, *reserved)
 	}
 	return all
 }

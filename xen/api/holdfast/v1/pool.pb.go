@@ -1189,7 +1189,8 @@ func (x *StatusResponse) GetRollout() *Rollout {
 // Activity is something that is under way, and that other commands have to reckon with.
 type Activity struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// reading, snapshotting, restarting, staging, keeping, writing, stalled, resyncing, choosing, maintenance, leaving, updating or powering-down
+	// reading, snapshotting, restarting, staging, keeping, writing, stalled, resyncing, choosing, maintenance, leaving, updating,
+	// disrupting or powering-down
 	Phase       string `protobuf:"bytes,1,opt,name=phase,proto3" json:"phase,omitempty"`
 	Vm          string `protobuf:"bytes,2,opt,name=vm,proto3" json:"vm,omitempty"`                                      // empty if it is about a host or the pool
 	Member      string `protobuf:"bytes,3,opt,name=member,proto3" json:"member,omitempty"`                              // the host that it is about or needs; empty if it is about the pool
