@@ -1,7 +1,6 @@
 package daemon_test
 
 import (
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"regexp"
@@ -214,19 +213,5 @@ func TestFailedRestoreIsNeitherRepeatedNorForgotten(t *testing.T) {
 		p.B.Await(oneRedundantVM)
 		submit(t, p.B, &v1.DoRequest{Order: &v1.DoRequest_Migrate{Migrate: &v1.Migrate{Vm: "db"}}})
 		awaitMethod(hypervisor.Cooperative, "its twin on b cannot resume from transparent checkpoints", p.A)
-	})
-}
-
-func TestEarlierSecondaryGetsCooperativeCheckpoints(t *testing.T) {
-	daemontest.Virtual(t, func(t *testing.T) {
-		p := daemontest.Start(t)
-		p.B.Stop()
-		p.B.Hooks.Stream = func(conn net.Conn) net.Conn { return &earlierRelease{Conn: conn} }
-		p.B.Start()
-		protectTransparently(t, p, offered, offered)
-		awaitMethod(hypervisor.Cooperative, "b runs an earlier release", p.A, p.W)
-		keepBusy(t, p, 3*time.Second)
-		require.Zero(t, checkpointsBy(t, p.A, hypervisor.Transparent))
-		resumesFrom(t, p, hypervisor.Cooperative, p.A, p.B)
 	})
 }

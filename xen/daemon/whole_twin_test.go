@@ -1,7 +1,6 @@
 package daemon_test
 
 import (
-	"net"
 	"slices"
 	"testing"
 	"time"
@@ -52,43 +51,4 @@ func testTwinFollowsTheBalloon(t *testing.T) {
 	guest.BalloonIn(2*state.PartPages, 2*state.PartPages+5)
 	guest.RewriteAll()
 	failsOverWhole(t, p, "db", p.A, p.B)
-}
-
-// earlierRelease hides from its reader that the sender understands extensions: the top bit of the 18 bytes that begin a stream.
-type earlierRelease struct {
-	net.Conn
-	read int
-}
-
-func (c *earlierRelease) Read(b []byte) (int, error) {
-	n, err := c.Conn.Read(b)
-	if last := 17 - c.read; last >= 0 && last < n {
-		b[last] &^= 0x80
-	}
-	c.read += n
-	return n, err
-}
-
-// TestReceiverOfAnEarlierRelease: it gets neither absent ranges nor the platform, which it could not read, and the guest fails over to it.
-func TestReceiverOfAnEarlierRelease(t *testing.T) {
-	daemontest.Virtual(t, testReceiverOfAnEarlierRelease)
-}
-
-func testReceiverOfAnEarlierRelease(t *testing.T) {
-	p, guest := balloonedGuest(t)
-	p.B.Stop()
-	p.B.Hooks.Stream = func(conn net.Conn) net.Conn { return &earlierRelease{Conn: conn} }
-	p.B.Start()
-	p.B.Await(oneRedundantVM)
-	twin := raiseToFT(t, p)
-	guest.RewriteAll()
-	before, want := countOf(t, p, "db"), guest.AddedMemory()
-	clear(want[state.PartPages : 3*state.PartPages])
-
-	p.A.PowerOff()
-	require.Greater(t, countOf(t, p, "db"), before)
-	require.Same(t, twin, p.B.Host.Guest("db"))
-	require.True(t, slices.Equal(want, twin.AddedMemory()), "the twin has blank pages where the guest has none")
-	require.Empty(t, twin.Platform())
-	require.Empty(t, p.Network.Complaints())
 }

@@ -89,8 +89,7 @@ func union(set, frames []state.Frame) []state.Frame {
 // aheadTrigger returns what the throttle calls with each count of dirty pages to have the next round begin, or nil if there is none.
 func (c *copier) aheadTrigger() func(dirty int) {
 	a, sender := &c.ahead, c.sender.Load()
-	_, limited := sender.Limit() // an earlier release does not say how much it can keep
-	if a.epoch == 0 || c.memory.Marker == nil || !limited {
+	if a.epoch == 0 || c.memory.Marker == nil {
 		return nil
 	}
 	dueAt, pending := a.dueAt, len(a.pending)

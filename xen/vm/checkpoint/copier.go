@@ -82,7 +82,7 @@ func (c *copier) connect(ctx context.Context, session uint64, to model.NodeID) {
 		}
 	}
 	hello := replica.Hello{
-		VM: c.Env.ID, Session: session, Copy: uint64(c.Env.Node.Now()), Extended: true, Compress: true, Spread: true, Differences: true,
+		VM: c.Env.ID, Session: session, Copy: uint64(c.Env.Node.Now()), Compress: true, Spread: true, Differences: true,
 		Transparent: true, // whatever the VM's method is, because that may change during the stream
 	}
 	first := func(ctx context.Context) (net.Conn, error) { return c.route.dialFirst(ctx, dial) }

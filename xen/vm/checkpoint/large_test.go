@@ -52,7 +52,7 @@ func firstCopyHeap(t testing.TB, pages state.Frame) float64 {
 	before, peak, copied := heap(), uint64(0), 0
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	receiver := &replica.Receiver{Twin: 1, Extended: true, Write: func(changes *state.Changes) error {
+	receiver := &replica.Receiver{Twin: 1, Write: func(changes *state.Changes) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}

@@ -38,7 +38,6 @@ const (
 	noObstacle obstacle = iota
 	byHypervisor
 	byChoice
-	byEarlierRelease
 	byTwin
 )
 
@@ -49,9 +48,7 @@ func (c *copier) findObstacle() obstacle {
 		return byHypervisor
 	case c.cooperative.Load():
 		return byChoice
-	case answer == replica.Unanswered:
-		return byEarlierRelease
-	case answer == replica.Declined:
+	case answer != replica.Accepted:
 		return byTwin
 	}
 	return noObstacle

@@ -112,8 +112,6 @@ func (s *Source) whyCooperative(used usedMethod) string {
 		return "the hypervisor has no other method"
 	case byChoice:
 		return "its setting checkpoint-method is cooperative"
-	case byEarlierRelease:
-		return secondary + " runs an earlier release"
 	case byTwin:
 		return "its twin on " + secondary + " cannot resume from transparent checkpoints"
 	}

@@ -144,7 +144,7 @@ func (s *Standby) newReceiver(id runner.StreamID, hello replica.Hello) *replica.
 	}
 	r := &replica.Receiver{
 		Twin: s.number, Memory: receiveMemory{s.cfg.Account}, Write: write, Whole: complete,
-		Extended: hello.Extended, Compress: hello.Compress, Spread: hello.Spread, Differences: hello.Differences,
+		Compress: hello.Compress, Spread: hello.Spread, Differences: hello.Differences,
 	}
 	if hello.Transparent {
 		r.Transparent = func() replica.Answer { return s.image.answer }

@@ -50,7 +50,7 @@ func TestCopiesAreNotMixed(t *testing.T) {
 	here, there := net.Pipe()
 	ended := make(chan error, 1)
 	go func() { ended <- later.Serve(here) }()
-	_, err := io.ReadFull(there, make([]byte, 16)) // the twin's number, and how many parts have arrived
+	_, err := io.ReadFull(there, make([]byte, 24)) // the twin's number, the limit, and how many parts have arrived
 	require.NoError(t, err)
 
 	late, _ := net.Pipe()

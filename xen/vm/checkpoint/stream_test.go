@@ -21,7 +21,7 @@ func TestDisconnectEndsBothConnections(t *testing.T) {
 		s.Created(nil, nil)
 		ended := make(chan error, 3)
 		connect := func(second bool) {
-			stream := s.Admit(replica.Hello{VM: 1, Session: 1, Extended: true, Spread: true, Second: second})
+			stream := s.Admit(replica.Hello{VM: 1, Session: 1, Spread: true, Second: second})
 			here, there := net.Pipe()
 			t.Cleanup(func() { _ = there.Close() })
 			go func() { _, _ = io.Copy(io.Discard, there) }()

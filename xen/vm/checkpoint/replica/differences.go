@@ -8,8 +8,8 @@ import (
 	"holdfast/xen/hypervisor/state"
 )
 
-// The sender asks with askDifferencesBit beside extendedBit whether the receiver takes a partDifferences, which answers in its limit with
-// differencesBit. An earlier receiver takes the question for a part of the copy number, and gets a partMachine.
+// The sender asks with askDifferencesBit whether the receiver takes a partDifferences, which answers in its limit with
+// differencesBit. A receiver of release efa71654 takes the question for a part of the copy number, and gets a partMachine.
 //
 // The differences refer to the partDifferences before them in the stream, and the first ones to an empty machine. Every part is taken once
 // and in order, so both sides have the same one, whether or not its checkpoint was completed or acknowledged.
@@ -47,15 +47,11 @@ func (e *machineEncoder) encode(m *state.Machine) *state.Machine {
 // machinePart returns the part with a checkpoint's machine, in the best form that the receiver understands.
 func (s *Sender) machinePart(m *state.Machine) []byte {
 	s.mu.Lock()
-	extended, differences := s.limit != 0, s.differences
+	differences := s.differences
 	s.mu.Unlock()
 	kind := partMachine
-	switch {
-	case differences:
+	if differences {
 		kind, m = partDifferences, s.machines.encode(m)
-	case !extended:
-		plain := *m
-		plain.Platform, m = nil, &plain
 	}
 	return appendMachine(newPart(kind, machineRoom(m)), m)
 }

@@ -30,7 +30,7 @@ type machineStream struct {
 // newMachineStream connects a Sender to r. Each connection breaks after as many bytes as lasts returns.
 func newMachineStream(t *testing.T, r *Receiver, lasts func() int) *machineStream {
 	s := &machineStream{whole: make(chan *Checkpoint, 1000), ended: make(chan error, 1)}
-	r.Twin, r.Extended, r.Transparent = 1, true, func() Answer { return Accepted }
+	r.Twin, r.Transparent = 1, func() Answer { return Accepted }
 	r.Whole = func(c *Checkpoint, _ *model.Message) { s.whole <- c }
 	var serving sync.Mutex
 	dial := func(ctx context.Context) (net.Conn, error) {
@@ -48,7 +48,7 @@ func newMachineStream(t *testing.T, r *Receiver, lasts func() int) *machineStrea
 		}()
 		return countedConn{&breaking{here, lasts()}, &s.written}, nil
 	}
-	s.Sender = NewSender(t.Context(), Hello{VM: 1, Session: 7, Extended: true, Differences: true}, dial, func(model.Epoch) {}, func() {})
+	s.Sender = NewSender(t.Context(), Hello{VM: 1, Session: 7, Differences: true}, dial, func(model.Epoch) {}, func() {})
 	t.Cleanup(s.Close)
 	_, err := s.Twin()
 	require.NoError(t, err)
@@ -151,8 +151,8 @@ func TestDamagedDifferencesChangeNothing(t *testing.T) {
 // An earlier sender would take the answer for a part of the limit.
 func TestOnlyASenderThatAsksIsOfferedDifferences(t *testing.T) {
 	for _, asks := range []bool{false, true} {
-		hello := Hello{VM: 1, Copy: 5, Extended: true, Differences: asks}
+		hello := Hello{VM: 1, Copy: 5, Differences: asks}
 		require.Equal(t, hello, decodeHello(hello.encode()))
-		require.Equal(t, asks, (&Receiver{Extended: true, Differences: asks}).limitWord()&differencesBit != 0)
+		require.Equal(t, asks, (&Receiver{Differences: asks}).limitWord()&differencesBit != 0)
 	}
 }

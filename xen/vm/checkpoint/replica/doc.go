@@ -14,16 +14,15 @@
 // # Stream format
 //
 // Numbers are little-endian, and nothing is stored. The Sender begins with a hello: the VM (2 bytes), the session (8) and the copy's
-// number (8). Bit 63 of that number requests the Receiver's limit. With it, bit 62 asks whether the Receiver can decompress, bit 61
+// number (8). Bit 63 of that number is always set. Bit 62 asks whether the Receiver can decompress, bit 61
 // whether it takes a second connection, bit 59 whether the twin resumes from transparent checkpoints, and bit 58 whether it takes
 // part 6. Bit 60 marks the second connection.
 //
 // The Receiver sends words of 8 bytes:
 //
 //   - The twin's number. If it is unchanged, only missing pages are sent.
-//   - If requested, at the start and after each change: its limit in pages, with bit 63 set. Bits 62, 61 and 59 answer the same bits of
-//     the hello with yes, bit 58 answers bit 59 with no, and bit 57 answers bit 58 with yes. A Receiver that sends no limit runs an
-//     earlier release, and gets neither ranges nor platform state.
+//   - At the start and after each change: its limit in pages, with bit 63 set. Bits 62, 61 and 59 answer the same bits of
+//     the hello with yes, bit 58 answers bit 59 with no, and bit 57 answers bit 58 with yes.
 //   - At the start, and after each part or batch of small parts: the number of parts received.
 //   - Once there is a second connection: a receipt for a part that is early, large, or of the first copy. It is the number of the part,
 //     from 0, with bit 62 set.
@@ -53,8 +52,7 @@
 //
 // A receiver that ignored the transparent state would resume the guest wrongly, so only one that has set bit 59 gets it.
 //
-//   - The sender always asks, because the VM's method may change during the stream. An earlier receiver takes the bit for a part of the
-//     copy number, whose order it does not change, and answers with neither bit.
+//   - The sender always asks, because the VM's method may change during the stream.
 //   - A twin's answer never changes. If it differs after a reconnect, the stream ends before any part is sent.
 //   - The primary allows the method only after a yes. If the sender is given such a checkpoint without one, it ends the stream.
 //   - If a twin fails on a transparent checkpoint, it is destroyed. For 24 hours, that daemon's new twins of the VM answer no.

@@ -19,21 +19,19 @@ type Memory interface {
 	Release(bytes int64)
 }
 
-// A sender that understands limits sets extendedBit in the copy number of its Hello; earlier receivers only compare that number. A receiver that sees the
-// bit sends its limit in pages, marked by limitBit, before its first count of parts and whenever the limit changes. So each side learns the other's
-// version, and an earlier one sees nothing new.
+// A sender always sets askLimitBit in the copy number of its Hello, because a receiver of release efa71654 sends no limit otherwise. The
+// receiver sends its limit in pages, marked by limitBit, before its first count of parts and whenever the limit changes.
 //
-// Compression is agreed in the same way: the sender sets compressBit beside extendedBit, and the receiver answers with it in its limit. To an earlier
-// receiver the bit is part of the copy number. All copies of a session have it, so their order stays the same.
+// To agree on compression, the sender sets compressBit in the copy number, and the receiver answers with it in its limit.
 //
-// So is a second connection, with spreadBit. Only a receiver that has answered with it gets a Hello with secondBit, or a partSkip. It
+// A second connection is agreed in the same way, with spreadBit. Only a receiver that has answered with it gets a Hello with secondBit, or a partSkip. It
 // then also sends receipts: the number of a part that it has read and perhaps cannot take yet, marked by receiptBit without limitBit.
 const (
 	secondBit   = 1 << 60
 	spreadBit   = 1 << 61
 	receiptBit  = 1 << 62
 	compressBit = 1 << 62
-	extendedBit = 1 << 63
+	askLimitBit = 1 << 63
 	limitBit    = 1 << 63
 )
 

@@ -3,8 +3,6 @@ package replica
 import (
 	"bytes"
 	"context"
-	"encoding/binary"
-	"io"
 	"net"
 	"testing"
 	"time"
@@ -24,8 +22,8 @@ type pair struct {
 	ended  chan error // each connection, at the Receiver
 }
 
-// newPair connects them. Each side acts as the present version, or as one that knows no limits.
-func newPair(t *testing.T, limit int64, newSender, newReceiver bool) *pair {
+// newPair connects them.
+func newPair(t *testing.T, limit int64) *pair {
 	p := &pair{budget: budget.New(limit), whole: make(chan *Checkpoint, 10), ended: make(chan error, 1)}
 	account := p.budget.Account()
 	account.Open()
@@ -34,16 +32,14 @@ func newPair(t *testing.T, limit int64, newSender, newReceiver bool) *pair {
 		here, there := net.Pipe()
 		go func() {
 			defer there.Close()
-			hello, err := ReadHello(there)
-			if err == nil {
-				r.Extended = hello.Extended && newReceiver
+			if _, err := ReadHello(there); err == nil {
 				p.ended <- r.ServeContext(ctx, there)
 				<-t.Context().Done() // no second connection
 			}
 		}()
 		return here, nil
 	}
-	p.Sender = NewSender(t.Context(), Hello{VM: 1, Session: 7, Extended: newSender}, dial, func(model.Epoch) {}, func() {})
+	p.Sender = NewSender(t.Context(), Hello{VM: 1, Session: 7}, dial, func(model.Epoch) {}, func() {})
 	t.Cleanup(p.Close)
 	_, err := p.Twin()
 	require.NoError(t, err)
@@ -75,42 +71,22 @@ func await[T any](t *testing.T, c <-chan T) (value T) {
 	return value
 }
 
-// Only two new members use what an earlier version cannot read. Every other pair still gets its checkpoints through.
-func TestVersionsPair(t *testing.T) {
-	for _, c := range []struct {
-		name             string
-		sender, receiver bool
-	}{{"both new", true, true}, {"earlier receiver", true, false}, {"earlier sender", false, true}} {
-		t.Run(c.name, func(t *testing.T) {
-			p, both := newPair(t, 8<<20, c.sender, c.receiver), c.sender && c.receiver
-			_, known := p.Limit()
-			require.Equal(t, both, known)
-			p.send(1, 10)
-			got := await(t, p.whole)
-			require.Equal(t, 10, got.Changes[len(got.Changes)-1].Len())
-			require.Equal(t, both, len(got.Changes[0].Absent) > 0)
-			require.Equal(t, both, len(got.Machine.Platform) > 0)
-		})
-	}
+func TestCheckpointHasAbsentRangesAndPlatform(t *testing.T) {
+	p := newPair(t, 8<<20)
+	p.send(1, 10)
+	got := await(t, p.whole)
+	require.Equal(t, 10, got.Changes[len(got.Changes)-1].Len())
+	require.NotEmpty(t, got.Changes[0].Absent)
+	require.NotEmpty(t, got.Machine.Platform)
 }
 
-// An earlier sender reads the twin's number and then only counts.
-func TestEarlierSenderSeesNoLimit(t *testing.T) {
-	here, there := net.Pipe()
-	defer here.Close()
-	go func() { _, _ = here.Write([]byte{1, 0, 7, 0, 0, 0, 0, 0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0}) }()
-	hello, err := ReadHello(there)
-	require.NoError(t, err)
-	require.Equal(t, Hello{VM: 1, Session: 7, Copy: 9}, hello)
-	go func() { _ = (&Receiver{Twin: 5, Extended: hello.Extended}).Serve(there) }()
-	answer := make([]byte, 16)
-	_, err = io.ReadFull(here, answer)
-	require.NoError(t, err)
-	require.Equal(t, append(binary.LittleEndian.AppendUint64(nil, 5), make([]byte, 8)...), answer)
+// A receiver of release efa71654 would send no limit otherwise.
+func TestHelloAsksForTheLimit(t *testing.T) {
+	require.Equal(t, []byte{1, 0, 7, 0, 0, 0, 0, 0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0x80}, Hello{VM: 1, Session: 7, Copy: 9}.encode())
 }
 
 func TestCheckpointOfTheLimitFitsTheShare(t *testing.T) {
-	p := newPair(t, 16<<20, true, true)
+	p := newPair(t, 16<<20)
 	limit, _ := p.Limit()
 	p.send(1, limit)
 	c := await(t, p.whole)
@@ -121,7 +97,7 @@ func TestCheckpointOfTheLimitFitsTheShare(t *testing.T) {
 
 func TestSenderThatIgnoresTheLimitIsRefused(t *testing.T) {
 	const limit = 4 << 20
-	p := newPair(t, limit, false, true)
+	p := newPair(t, limit)
 	p.send(1, 3*limit/state.PageBytes)
 	require.ErrorIs(t, await(t, p.ended), ErrTooLarge)
 	require.Empty(t, p.whole)
@@ -132,7 +108,7 @@ func TestSenderThatIgnoresTheLimitIsRefused(t *testing.T) {
 
 // Two checkpoints that do not fit together are no reason to refuse the second: it waits until the first is in the twin.
 func TestReceiverWaitsForItsTwin(t *testing.T) {
-	p := newPair(t, 4<<20, true, true)
+	p := newPair(t, 4<<20)
 	p.send(1, 700)
 	first := await(t, p.whole)
 	require.NoError(t, p.Flush())
@@ -148,7 +124,7 @@ func TestReceiverWaitsForItsTwin(t *testing.T) {
 
 // Pages of the first copy go straight into the twin, so after a checkpoint they would spoil it.
 func TestFirstCopyAfterCheckpointIsRefused(t *testing.T) {
-	p := newPair(t, 4<<20, true, true)
+	p := newPair(t, 4<<20)
 	p.send(1, 1)
 	var pages state.Pages
 	pages.Add(1, make([]byte, state.PageBytes))

@@ -8,7 +8,7 @@ import (
 	"holdfast/xen/hypervisor/state"
 )
 
-// appendMachine appends fields, each behind its length: processors, devices, and for each card its frames in the same form. Earlier versions send and read the first two.
+// appendMachine appends fields, each behind its length: processors, devices, and for each card its frames in the same form.
 // The platform comes last, in the form of a card whose first frame is empty. So does the transparent state after it, with two empty frames.
 func appendMachine(b []byte, m *state.Machine) []byte {
 	b = appendFields(b, m.Context, m.Devices)

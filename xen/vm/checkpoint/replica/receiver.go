@@ -41,8 +41,8 @@ type Receiver struct {
 	Whole func(c *Checkpoint, m *model.Message)
 	// Memory bounds what the Receiver keeps, whatever the sender does; nil: nothing does.
 	Memory Memory
-	// Extended, Compress, Spread and Differences are those of the sender's Hello.
-	Extended, Compress, Spread, Differences bool
+	// Compress, Spread and Differences are those of the sender's Hello.
+	Compress, Spread, Differences bool
 	// Transparent answers Hello.Transparent, always the same. It is first called by Serve. nil: the sender has not asked.
 	Transparent func() Answer
 
@@ -83,7 +83,7 @@ func (r *Receiver) ServeContext(ctx context.Context, conn net.Conn) error {
 	r.mu.Unlock()
 
 	first := r.newInbound(conn)
-	first.tells = r.Extended
+	first.tells = true
 	err := first.serve(ctx)
 	if failure := r.endServing(s); failure != nil && !errors.Is(err, ErrTooLarge) {
 		err = failure

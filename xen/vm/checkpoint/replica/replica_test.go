@@ -158,7 +158,7 @@ func TestDamagedParts(t *testing.T) {
 			_, receiver := newTwin()
 			here, there := net.Pipe()
 			go func() {
-				_, _ = io.CopyN(io.Discard, here, 16)
+				_, _ = io.CopyN(io.Discard, here, 24)
 				_, _ = here.Write(part)
 				_, _ = io.Copy(io.Discard, here)
 			}()

@@ -48,17 +48,15 @@ type Hello struct {
 	VM      model.VMID
 	Session uint64
 	Copy    uint64 // tells two copies in one session apart: the later one has the higher number; below 1<<58
-	// Extended says that the sender wants to know the receiver's limit. It sends absent ranges and the platform only if it is told.
-	Extended bool
-	// Compress asks whether the receiver can decompress. It counts only with Extended.
+	// Compress asks whether the receiver can decompress.
 	Compress bool
-	// Spread asks whether the receiver takes a second connection. It counts only with Extended.
+	// Spread asks whether the receiver takes a second connection.
 	Spread bool
 	// Second says that this is such a connection, for Receiver.ServeSecond. The Sender sets it.
 	Second bool
-	// Transparent asks whether the twin can resume from a transparent checkpoint. It counts only with Extended.
+	// Transparent asks whether the twin can resume from a transparent checkpoint.
 	Transparent bool
-	// Differences asks whether the receiver takes a machine as its differences from the last one. It counts only with Extended.
+	// Differences asks whether the receiver takes a machine as its differences from the last one.
 	Differences bool
 }
 
@@ -67,22 +65,19 @@ const helloBytes = 18
 func (h Hello) encode() []byte {
 	b := binary.LittleEndian.AppendUint16(nil, uint16(h.VM))
 	b = binary.LittleEndian.AppendUint64(b, h.Session)
-	if h.Extended {
-		h.Copy |= extendedBit | bitIf(h.Compress, compressBit) | bitIf(h.Spread, spreadBit) | bitIf(h.Second, secondBit)
-		h.Copy |= bitIf(h.Transparent, transparentBit) | bitIf(h.Differences, askDifferencesBit)
-	}
+	h.Copy |= askLimitBit | bitIf(h.Compress, compressBit) | bitIf(h.Spread, spreadBit) | bitIf(h.Second, secondBit)
+	h.Copy |= bitIf(h.Transparent, transparentBit) | bitIf(h.Differences, askDifferencesBit)
 	return binary.LittleEndian.AppendUint64(b, h.Copy)
 }
 
 func decodeHello(b []byte) Hello {
 	number := binary.LittleEndian.Uint64(b[10:])
-	h := Hello{VM: model.VMID(binary.LittleEndian.Uint16(b)), Session: binary.LittleEndian.Uint64(b[2:]), Copy: number}
-	if h.Extended = number&extendedBit != 0; h.Extended {
-		h.Copy = number &^ (extendedBit | compressBit | spreadBit | secondBit | transparentBit | askDifferencesBit)
-		h.Compress, h.Spread, h.Second = number&compressBit != 0, number&spreadBit != 0, number&secondBit != 0
-		h.Transparent, h.Differences = number&transparentBit != 0, number&askDifferencesBit != 0
+	return Hello{
+		VM: model.VMID(binary.LittleEndian.Uint16(b)), Session: binary.LittleEndian.Uint64(b[2:]),
+		Copy:     number &^ (askLimitBit | compressBit | spreadBit | secondBit | transparentBit | askDifferencesBit),
+		Compress: number&compressBit != 0, Spread: number&spreadBit != 0, Second: number&secondBit != 0,
+		Transparent: number&transparentBit != 0, Differences: number&askDifferencesBit != 0,
 	}
-	return h
 }
 
 func bitIf(set bool, bit uint64) uint64 {
@@ -111,7 +106,7 @@ type Sender struct {
 	kept      []part             // not confirmed, the oldest first
 	confirmed uint64             // parts
 	twin      uint64             // at the other end; 0: not known yet
-	limit     int                // pages of a checkpoint that the other end has room for; 0: it does not tell
+	limit     int                // pages of a checkpoint that the other end has room for; 0: not known yet
 	answer    Answer             // of that twin, about transparent checkpoints
 	epoch     model.Epoch        // the one that parts belong to; 0: the first copy
 	abandon   context.CancelFunc // ends the present connection, or the attempt to make one; nil: there is none
@@ -157,7 +152,7 @@ func (s *Sender) Resize(window, cachePages int) {
 // Encoder returns the one of checkpoints, for state.Pages.Base. It is for the goroutine that calls Checkpoint.
 func (s *Sender) Encoder() *state.Encoder { return s.encoder }
 
-// Limit returns how many pages a checkpoint should have at most. It is known when Twin has returned, unless the other home is of an earlier version.
+// Limit returns how many pages a checkpoint should have at most. It is known when Twin has returned.
 func (s *Sender) Limit() (pages int, known bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -215,10 +210,9 @@ func (s *Sender) Cork() {
 // Message sends the engine's word that a checkpoint is whole.
 func (s *Sender) Message(m *model.Message) { s.add(link.Encode(newPart(partMessage, 128), m)) }
 
-// pages queues the absent ranges, which earlier versions cannot read, and then the pages.
+// pages queues the absent ranges, and then the pages.
 func (s *Sender) pages(kind partKind, encoder *state.Encoder, pages *state.Pages) {
-	_, extended := s.Limit()
-	for first := 0; extended && first < len(pages.Absent); {
+	for first := 0; first < len(pages.Absent); {
 		part, n := encoder.EncodeAbsent(newPart(kind, 0), pages, first)
 		s.add(part)
 		first += n

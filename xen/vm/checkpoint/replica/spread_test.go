@@ -65,7 +65,7 @@ func newTwoLinks(t *testing.T, asks, agrees bool, memory int64) *twoLinks {
 	account.Open()
 	l.twin, l.receiver = newTwin()
 	r, apply := l.receiver, l.receiver.Whole
-	r.Memory, r.Extended, r.Spread = &account, true, asks && agrees
+	r.Memory, r.Spread = &account, asks && agrees
 	r.Whole = func(c *Checkpoint, m *model.Message) {
 		apply(c, m)
 		c.Release()
@@ -82,7 +82,7 @@ func newTwoLinks(t *testing.T, asks, agrees bool, memory int64) *twoLinks {
 		}()
 	}
 	dial := func(ctx context.Context) (net.Conn, error) { return l.dialLink(ctx, l.first.Load()) }
-	l.Sender = NewSender(t.Context(), Hello{VM: 1, Session: 7, Extended: true, Spread: asks}, dial, func(model.Epoch) {}, func() {})
+	l.Sender = NewSender(t.Context(), Hello{VM: 1, Session: 7, Spread: asks}, dial, func(model.Epoch) {}, func() {})
 	t.Cleanup(l.Close)
 	l.Resize(Window, 0)
 	l.Spread(l)
@@ -332,13 +332,13 @@ func TestCorkDoesNotHoldBackTheCheckpointBefore(t *testing.T) {
 
 // To a released receiver the flags are part of the copy number, which it only compares.
 func TestFlagsKeepCopiesInOrder(t *testing.T) {
-	earlier := Hello{VM: 1, Session: 7, Copy: 9, Extended: true, Compress: true, Spread: true}
+	earlier := Hello{VM: 1, Session: 7, Copy: 9, Compress: true, Spread: true}
 	later, second := earlier, earlier
 	later.Copy, second.Second = 10, true
 	number := func(h Hello) uint64 { return binary.LittleEndian.Uint64(h.encode()[10:]) }
 	require.Less(t, number(earlier), number(later))
 	require.Equal(t, second, decodeHello(second.encode()))
-	require.Zero(t, (&Receiver{Extended: true}).limitWord()&spreadBit)
+	require.Zero(t, (&Receiver{}).limitWord()&spreadBit)
 }
 
 // serveBoth gives a Receiver two connections with these bytes. It returns why it ended before they were closed, or nil.
@@ -400,7 +400,7 @@ func FuzzTwoConnections(f *testing.F) {
 			account := host.Account()
 			account.Open()
 			r := &Receiver{
-				Twin: 1, Memory: &account, Extended: true, Compress: true, Spread: true,
+				Twin: 1, Memory: &account, Compress: true, Spread: true,
 				Write: func(*state.Changes) error { return nil },
 				Whole: func(c *Checkpoint, _ *model.Message) { c.Release() },
 			}
@@ -426,7 +426,7 @@ func FuzzAnswers(f *testing.F) {
 	pages := noisyPages(80, 64, 1)
 	f.Fuzz(func(t *testing.T, first, second []byte) {
 		synctest.Test(t, func(t *testing.T) {
-			s := NewSender(t.Context(), Hello{Extended: true, Spread: true}, scripted(first).Dial, func(model.Epoch) {}, func() {})
+			s := NewSender(t.Context(), Hello{Spread: true}, scripted(first).Dial, func(model.Epoch) {}, func() {})
 			s.Spread(scripted(second))
 			for range 3 {
 				s.Checkpoint(1, pages, &state.Machine{})

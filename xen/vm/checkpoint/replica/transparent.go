@@ -7,8 +7,8 @@ import (
 )
 
 // A checkpoint with state.Machine.Transparent is only for a receiver that has agreed to it: any other would ignore that state, and resume
-// the guest wrongly. The sender asks with transparentBit beside extendedBit. The receiver answers in its limit, with the same bit or with
-// declinedBit. An earlier receiver takes the question for a part of the copy number, and sets neither.
+// the guest wrongly. The sender asks with transparentBit. The receiver answers in its limit, with the same bit or with
+// declinedBit.
 const (
 	transparentBit = 1 << 59
 	declinedBit    = 1 << 58
@@ -22,7 +22,7 @@ type Answer uint8
 
 // The answers.
 const (
-	// Unanswered: the receiver runs an earlier release, was not asked, or is not connected yet.
+	// Unanswered: the receiver was not asked, or is not connected yet.
 	Unanswered Answer = iota
 	// Declined: its twin cannot resume from a transparent checkpoint.
 	Declined

@@ -3,7 +3,6 @@ package replica
 import (
 	"bytes"
 	"context"
-	"encoding/binary"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -17,9 +16,9 @@ import (
 )
 
 // answering connects a Sender to a Receiver that answers each connection with what answer has then.
-func answering(t *testing.T, extended bool, answer *atomic.Uint32) (*Sender, chan *Checkpoint) {
+func answering(t *testing.T, answer *atomic.Uint32) (*Sender, chan *Checkpoint) {
 	whole := make(chan *Checkpoint, 10)
-	r := &Receiver{Twin: 1, Extended: extended, Whole: func(c *Checkpoint, _ *model.Message) { whole <- c }}
+	r := &Receiver{Twin: 1, Whole: func(c *Checkpoint, _ *model.Message) { whole <- c }}
 	r.Transparent = func() Answer { return Answer(answer.Load()) }
 	var last chan struct{} // closed when the connection before has ended
 	var served sync.WaitGroup
@@ -39,7 +38,7 @@ func answering(t *testing.T, extended bool, answer *atomic.Uint32) (*Sender, cha
 		})
 		return here, nil
 	}
-	s := NewSender(t.Context(), Hello{VM: 1, Session: 7, Extended: true, Transparent: true}, dial, func(model.Epoch) {}, func() {})
+	s := NewSender(t.Context(), Hello{VM: 1, Session: 7, Transparent: true}, dial, func(model.Epoch) {}, func() {})
 	t.Cleanup(func() { s.Close(); served.Wait() })
 	_, err := s.Twin()
 	require.NoError(t, err)
@@ -53,21 +52,18 @@ func sendMachine(s *Sender, epoch model.Epoch, machine *state.Machine) error {
 }
 
 func TestTransparentCheckpointNeedsAYes(t *testing.T) {
-	for name, c := range map[string]struct {
-		extended bool
-		answer   Answer
-	}{"accepted": {true, Accepted}, "declined": {true, Declined}, "with limits only": {true, Unanswered}, "released": {false, Unanswered}} {
+	for name, given := range map[string]Answer{"accepted": Accepted, "declined": Declined, "unanswered": Unanswered} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var answer atomic.Uint32
-				answer.Store(uint32(c.answer))
-				s, whole := answering(t, c.extended, &answer)
-				require.Equal(t, c.answer, s.Transparent())
+				answer.Store(uint32(given))
+				s, whole := answering(t, &answer)
+				require.Equal(t, given, s.Transparent())
 				require.NoError(t, sendMachine(s, 1, &state.Machine{Context: []byte{1}}))
 				require.Empty(t, (<-whole).Machine.Transparent)
 
 				err := sendMachine(s, 2, &state.Machine{Context: []byte{1}, Transparent: []byte("ports")})
-				if synctest.Wait(); c.answer == Accepted {
+				if synctest.Wait(); given == Accepted {
 					require.NoError(t, err)
 					require.Equal(t, "ports", string((<-whole).Machine.Transparent))
 					return
@@ -83,7 +79,7 @@ func TestAnswerMustHoldAfterAReconnect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var answer atomic.Uint32
 		answer.Store(uint32(Accepted))
-		s, whole := answering(t, true, &answer)
+		s, whole := answering(t, &answer)
 		machine := &state.Machine{Context: []byte{1}, Transparent: []byte("ports")}
 		s.Reconnect()
 		require.NoError(t, sendMachine(s, 1, machine))
@@ -96,16 +92,6 @@ func TestAnswerMustHoldAfterAReconnect(t *testing.T) {
 		require.ErrorIs(t, sendMachine(s, 2, machine), ErrForgotten)
 		require.Empty(t, whole)
 	})
-}
-
-// An earlier receiver takes the question for a part of the copy number, and only compares those.
-func TestQuestionKeepsTheOrderOfCopies(t *testing.T) {
-	number := func(h Hello) uint64 { return binary.LittleEndian.Uint64(h.encode()[10:]) }
-	first := Hello{VM: 1, Session: 7, Copy: 5, Extended: true, Transparent: true}
-	later := first
-	later.Copy = 1<<58 - 1
-	require.Less(t, number(first), number(later))
-	require.Equal(t, later, decodeHello(later.encode()))
 }
 
 func TestMachineWithTransparentState(t *testing.T) {

@@ -55,7 +55,7 @@ func (l *testLink) connect(t *testing.T) (*Sender, *twin) {
 		served.Go(func() {
 			defer there.Close()
 			if hello, err := ReadHello(there); err == nil {
-				r.Extended, r.Compress = hello.Extended, hello.Compress && l.answer
+				r.Compress = hello.Compress && l.answer
 				_ = r.Serve(there) // it ends with the connection
 			}
 		})
@@ -64,7 +64,7 @@ func (l *testLink) connect(t *testing.T) (*Sender, *twin) {
 		}
 		return testConn{here, l}, nil
 	}
-	s := NewSender(t.Context(), Hello{VM: 1, Session: 7, Extended: true, Compress: l.ask}, dial, func(model.Epoch) {}, func() {})
+	s := NewSender(t.Context(), Hello{VM: 1, Session: 7, Compress: l.ask}, dial, func(model.Epoch) {}, func() {})
 	t.Cleanup(s.Close)
 	_, err := s.Twin()
 	require.NoError(t, err)
@@ -170,13 +170,12 @@ func TestSmallCheckpointLeavesInOneWrite(t *testing.T) {
 // A sender that knows limits but no compression would take the offer for a huge limit.
 func TestOnlySenderThatAsksIsOfferedCompression(t *testing.T) {
 	for _, ask := range []bool{false, true} {
-		sent := Hello{VM: 1, Session: 7, Copy: 9, Extended: true, Compress: ask}
+		sent := Hello{VM: 1, Session: 7, Copy: 9, Compress: ask}
 		hello := decodeHello(sent.encode())
 		require.Equal(t, sent, hello)
-		r := &Receiver{Extended: hello.Extended, Compress: hello.Compress}
+		r := &Receiver{Compress: hello.Compress}
 		require.Equal(t, ask, r.limitWord()&compressBit != 0)
 	}
-	require.Equal(t, Hello{Copy: compressBit}, decodeHello(Hello{Copy: compressBit}.encode()), "a released sender may use the bit")
 }
 
 // replayConn is a connection whose other end has sent all that it will.
@@ -225,7 +224,7 @@ func FuzzReceiver(f *testing.F) {
 		host := budget.New(4 << 20)
 		account := host.Account()
 		r := &Receiver{
-			Twin: 1, Memory: &account, Extended: true, Compress: true,
+			Twin: 1, Memory: &account, Compress: true,
 			Write: func(*state.Changes) error { return nil },
 			Whole: func(c *Checkpoint, _ *model.Message) { c.Release() },
 		}
