@@ -11,7 +11,7 @@
 //
 // All are TLS 1.3 with the members' own keys; data are sealed with keys that it gives. A message arrives whole and unchanged, or not at all; the engine's protocol lives with
 // loss, repetition and delay. A connection whose other end is silent is given up by the kernel (TCP_USER_TIMEOUT).
-// One that has ended is made anew at once, before a message needs it.
+// One that has ended is made anew at once, before a message needs it, and one that has carried RenewAfter bytes is replaced.
 //
 // A key alone does not admit a connection. The key of a member that left is revoked, and of two live machines with one
 // key only one is the member (runner.Identity). A machine that is refused for either reason is told why.
@@ -21,6 +21,7 @@
 package link
 
 import (
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"crypto/tls"
@@ -77,6 +78,8 @@ type Config struct {
 	// Poll is how long the reader of a data connection busy-polls for the next message before it sleeps. 0: never. It is
 	// ignored on connections without a descriptor.
 	Poll time.Duration
+	// RenewAfter replaces the constant of that name, for tests; 0: it does not.
+	RenewAfter int64
 	// Message takes a received message, and owns its data. While it waits the connection is not read. alone says that
 	// no other has arrived behind it.
 	Message func(link model.Link, m *model.Message, alone bool)
@@ -147,6 +150,7 @@ func Open(cfg Config) (*Net, error) {
 	if cfg.Network == nil {
 		cfg.Network = tcp{cfg.Silence}
 	}
+	cfg.RenewAfter = cmp.Or(cfg.RenewAfter, RenewAfter)
 	n := &Net{cfg: cfg, opened: time.Now(), members: map[model.NodeID]Member{}, peers: map[model.NodeID]*peer{}, senders: map[route]*sender{}}
 	var err error
 	if n.certificate, err = certificate(cfg.Key, machineURI(cfg.Boot, cfg.Members[cfg.Self].Addresses)); err != nil {
@@ -303,12 +307,13 @@ func (n *Net) accept(link model.Link, raw net.Conn) {
 	}
 }
 
-// Dial opens a stream to a member.
+// Dial opens a stream to a member. A caller that can resume should dial again after RenewAfter bytes.
 func (n *Net) Dial(ctx context.Context, to model.NodeID, link model.Link) (net.Conn, error) {
 	return n.dialStream(ctx, to, link, protocolStream)
 }
 
-// DialRecovery opens a stream to the member that has a recovery copy.
+// DialRecovery opens a stream to the member that has a recovery copy. It breaks after RenewAfter bytes, and the caller resumes on
+// a new one as after any other break.
 func (n *Net) DialRecovery(ctx context.Context, to model.NodeID, link model.Link) (net.Conn, error) {
 	return n.dialStream(ctx, to, link, protocolRecovery)
 }
@@ -323,6 +328,9 @@ func (n *Net) dialStream(ctx context.Context, to model.NodeID, link model.Link, 
 	conn, err := n.dial(ctx, route{to: to, link: link}, address, protocol)
 	if err != nil {
 		return nil, err
+	}
+	if w := below(conn); protocol == protocolRecovery {
+		w.onWorn(n.cfg.RenewAfter, func() { _ = w.Conn.Close() })
 	}
 	return stream{conn}, nil
 }

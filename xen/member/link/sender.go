@@ -188,43 +188,82 @@ func (s *sender) drop() {
 	}
 }
 
-// serve sends until the connection fails or the sender is stopped, and closes the connection.
-func (s *sender) serve(conn *tls.Conn) {
-	hangUp := func() { _ = below(conn).Close() } // without TLS's close_notify, which would wait behind a blocked write
-	defer hangUp()
-	defer context.AfterFunc(s.ctx, hangUp)()
+// connection is one that a sender has dialled.
+type connection struct {
+	*outlet
+	secure *tls.Conn
+	worn   chan struct{}   // closed when it is time to replace the connection
+	ctx    context.Context // ends with it
+	cancel context.CancelFunc
+}
+
+// close sends no close_notify of TLS, which would wait behind a blocked write.
+func (c *connection) close() {
+	c.cancel()
+	_ = below(c.secure).Close()
+}
+
+// open begins to read a connection, and closes it if that fails or the sender is stopped.
+func (s *sender) open(conn *tls.Conn) (*connection, error) {
+	c := &connection{secure: conn, worn: make(chan struct{})}
+	c.ctx, c.cancel = context.WithCancel(s.ctx)
+	context.AfterFunc(c.ctx, c.close)
 	out, err := s.n.coding(conn, false)
+	if err != nil {
+		c.close()
+		return nil, err
+	}
+	c.outlet = newOutlet(out, conn)
+	if conn.ConnectionState().NegotiatedProtocol != protocolSealed { // which changes its keys by itself
+		c.wire.onWorn(s.n.cfg.RenewAfter, func() { close(c.worn) })
+	}
+	if !s.route.data {
+		c.wire.prioritize()
+	}
+	// Reading notices at once that the connection has ended. Otherwise the next message would, and be lost.
+	s.n.group.Go(func() {
+		defer c.cancel()
+		if s.route.data {
+			_, _ = c.wire.Conn.Read(make([]byte, 1)) // the peer sends nothing but close_notify
+		} else {
+			s.n.take(s.route.link, s.route.to, out)
+		}
+	})
+	return c, nil
+}
+
+// serve sends over a connection and its successors until one fails or the sender is stopped, and closes them.
+func (s *sender) serve(conn *tls.Conn) {
+	c, err := s.open(conn)
 	if err != nil {
 		s.drop() // as without a connection
 		return
 	}
-	if !s.route.data {
-		below(conn).prioritize()
-	}
-	s.out.Store(newOutlet(out, conn))
+	s.out.Store(c.outlet)
 	defer s.out.Store(nil)
+	for c != nil {
+		c = s.use(c)
+	}
+}
 
-	// Reading notices at once that the connection has ended. Otherwise the next message would, and be lost.
-	ended := make(chan struct{})
-	bothWays := conn.ConnectionState().NegotiatedProtocol == protocolMessages
-	s.n.group.Go(func() {
-		defer close(ended)
-		if bothWays {
-			s.n.take(s.route.link, s.route.to, out)
-		} else {
-			_, _ = below(conn).Conn.Read(make([]byte, 1)) // the peer sends nothing but close_notify
-		}
-	})
+// use sends until the connection has ended, and returns its successor or nil.
+func (s *sender) use(c *connection) *connection {
+	defer c.close()
+	worn, successor := c.worn, make(chan *connection)
 	for {
 		select {
 		case p := <-s.queue:
 			if s.batch(s.way(), p) != nil {
-				return
+				return nil
 			}
-		case <-ended:
-			return
-		case <-s.ctx.Done():
-			return
+		case <-worn:
+			worn = nil
+			s.n.group.Go(func() { s.dialSuccessor(c, successor) })
+		case next := <-successor:
+			s.handOver(c, next)
+			return next
+		case <-c.ctx.Done():
+			return nil
 		}
 	}
 }

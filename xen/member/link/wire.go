@@ -24,6 +24,10 @@ type wire struct {
 	source io.Reader     // what fills it; nil: the connection, whose reader sleeps until something comes
 	closed atomic.Pointer[func()]
 
+	carried atomic.Int64 // bytes, in both directions
+	limit   int64        // see onWorn; 0: there is none
+	worn    func()
+
 	mu      iolock.Mutex // TLS also writes alerts when it reads or closes
 	most    int          // what is written waits for flush, or until there is so much of it
 	waiting []byte
@@ -44,6 +48,18 @@ func below(conn *tls.Conn) *wire { return conn.NetConn().(*wire) }
 // onClose has f called by the first Close from now on.
 func (w *wire) onClose(f func()) { w.closed.Store(&f) }
 
+// onWorn has f called once, when the wire has carried limit bytes from now on. f must not wait. Nobody else may use the wire yet.
+func (w *wire) onWorn(limit int64, f func()) {
+	w.carried.Store(0)
+	w.limit, w.worn = limit, f
+}
+
+func (w *wire) count(bytes int) {
+	if total := w.carried.Add(int64(bytes)); total >= w.limit && total-int64(bytes) < w.limit {
+		w.worn()
+	}
+}
+
 func (w *wire) Close() error {
 	if f := w.closed.Swap(nil); f != nil {
 		(*f)()
@@ -59,6 +75,7 @@ func (w *wire) Read(b []byte) (int, error) {
 		w.reader = bufio.NewReaderSize(filler{w}, together)
 	}
 	n, err := w.reader.Read(b)
+	w.count(n)
 	w.filled = w.filled || n+w.reader.Buffered() >= firstBuffer
 	return n, err
 }
@@ -93,6 +110,7 @@ func (w *wire) prioritize() {
 }
 
 func (w *wire) Write(b []byte) (int, error) {
+	w.count(len(b))
 	if err := w.add(func(waiting []byte) []byte { return append(waiting, b...) }); err != nil {
 		return 0, err
 	}

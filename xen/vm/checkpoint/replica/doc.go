@@ -4,7 +4,7 @@
 //	       ◄── "I have up to n" ──
 //
 // Parts come in order and each of them once, whatever happens to connections. What the other side did not confirm is
-// sent again over the next connection, and nothing else.
+// sent again over the next connection, and nothing else. The Sender also dials again after link.RenewAfter bytes, to get new keys.
 //
 // A backlog is spread over a second connection on another link, and the Receiver restores the order. If either connection fails or
 // holds the other up, both are closed, and the stream continues on a new one. So no part is ever under way twice.

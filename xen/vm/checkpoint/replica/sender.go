@@ -101,19 +101,20 @@ type Sender struct {
 	done      chan struct{}
 	reporting sync.Mutex // progress is called by one connection at a time
 
-	mu        sync.Mutex
-	changed   *sync.Cond
-	kept      []part             // not confirmed, the oldest first
-	confirmed uint64             // parts
-	twin      uint64             // at the other end; 0: not known yet
-	limit     int                // pages of a checkpoint that the other end has room for; 0: not known yet
-	answer    Answer             // of that twin, about transparent checkpoints
-	epoch     model.Epoch        // the one that parts belong to; 0: the first copy
-	abandon   context.CancelFunc // ends the present connection, or the attempt to make one; nil: there is none
-	corked    bool               // less than a batch waits for the next Message
-	corkedAt  uint64             // the first part that may wait so
-	failure   error              // why it ended for good
-	second    secondLink
+	mu         sync.Mutex
+	changed    *sync.Cond
+	kept       []part             // not confirmed, the oldest first
+	confirmed  uint64             // parts
+	twin       uint64             // at the other end; 0: not known yet
+	limit      int                // pages of a checkpoint that the other end has room for; 0: not known yet
+	answer     Answer             // of that twin, about transparent checkpoints
+	epoch      model.Epoch        // the one that parts belong to; 0: the first copy
+	abandon    context.CancelFunc // ends the present connection, or the attempt to make one; nil: there is none
+	corked     bool               // less than a batch waits for the next Message
+	corkedAt   uint64             // the first part that may wait so
+	failure    error              // why it ended for good
+	second     secondLink
+	renewAfter int64 // bytes of a transfer: see transfer.worn
 
 	differences bool // the twin's receiver takes a partDifferences
 }
@@ -132,6 +133,7 @@ func recycle(b []byte) { buffer.NewLease(b).Release() }
 // last byte of a checkpoint has left.
 func NewSender(ctx context.Context, hello Hello, dial func(ctx context.Context) (net.Conn, error), progress func(epoch model.Epoch), sent func()) *Sender {
 	s := &Sender{hello: hello, dial: dial, progress: progress, sent: sent, encoder: &state.Encoder{}, done: make(chan struct{})}
+	s.renewAfter = link.RenewAfter
 	s.Resize(Window, CachePages)
 	s.changed = sync.NewCond(&s.mu)
 	s.ctx, s.cancel = context.WithCancel(ctx)
@@ -336,6 +338,8 @@ func (s *Sender) run() {
 			s.fail(err)
 		case errors.Is(err, errFirstLags):
 			s.second.Prefer()
+			continue
+		case errors.Is(err, errWorn):
 			continue
 		case errors.Is(err, errSecondLost):
 			continue // the first link works, and the second has a backoff of its own

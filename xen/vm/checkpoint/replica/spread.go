@@ -80,6 +80,9 @@ func (t *transfer) serveSecond() {
 	if t.spreading() {
 		t.end(errSecondLost) // its parts cannot follow later ones on the first connection
 	}
+	if errors.Is(context.Cause(t.ctx), errWorn) {
+		return // the link is not to blame, so it gets no backoff
+	}
 	if time.Since(began) > longestRetry {
 		s.second.backoff = 0
 	}

@@ -13,6 +13,9 @@ import (
 	"time"
 )
 
+// errWorn ends a transfer whose connections need new keys.
+var errWorn = errors.New("replica: the connections have carried enough")
+
 // transfer lasts as long as a Sender's first connection. Sender.mu guards what changes.
 type transfer struct {
 	sender *Sender
@@ -25,6 +28,7 @@ type transfer struct {
 	leaving       int    // checkpoints whose message is written, while the second flow still writes
 	offers        uint64 // the bits with which the receiver has answered the hello
 	dialled       bool   // there is a second flow, or an attempt to make one
+	carried       int64  // bytes of the parts that both flows were given, uncompressed
 	blockage      blockage
 }
 
@@ -144,7 +148,19 @@ func (t *transfer) read(f *flow) error {
 		s.mu.Unlock()
 		s.confirm(count)
 		t.judge()
+		if t.worn() {
+			t.end(errWorn)
+		}
 	}
+}
+
+// worn reports whether it is time for new connections. The best moment is when all is confirmed: nothing is sent twice then, and the
+// handshake takes place while the guest runs. A stream that is never idle is interrupted after half as many bytes again.
+func (t *transfer) worn() bool {
+	s := t.sender
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return t.carried >= s.renewAfter && len(s.kept) == 0 || t.carried >= s.renewAfter*3/2
 }
 
 // readCount returns the next count of parts, and takes the limits and receipts that come before it.

@@ -82,6 +82,7 @@ func (t *transfer) assign(f *flow, batch [][]byte) [][]byte {
 	batch = appendBatch(batch, waiting)
 	for _, part := range batch {
 		f.inFlight, f.bytes = append(f.inFlight, flight{t.next, len(part)}), f.bytes+len(part)
+		t.carried += int64(len(part))
 		t.next++
 	}
 	f.after, f.writing = t.next, true
