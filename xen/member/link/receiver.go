@@ -11,10 +11,7 @@ import (
 // receive serves a connection that another member has dialled.
 func (n *Net) receive(link model.Link, from model.NodeID, conn *tls.Conn) {
 	defer below(conn).Close() // without TLS's close_notify, which would wait behind a blocked write
-	in, err := n.coding(conn, true)
-	if err != nil {
-		return // the peer dials again
-	}
+	in := newRecords(conn)
 	n.mu.Lock()
 	s := n.senders[route{to: from, link: link}]
 	n.mu.Unlock()
