@@ -50,7 +50,7 @@ var writers = map[string]map[string]int{
 		"xen/disk/recent.go":             3,
 		"xen/disk/recent_size.go":        2,
 		"xen/disk/spill.go":              1,
-		"xen/disk/snapshot/spill.go":     2,
+		"xen/disk/view/spill.go":         2,
 	},
 	"the file system of the copies, with fsck, on the device that it was mounted from": {
 		"xen/disk/revive.go": 2,

@@ -6,15 +6,15 @@ import (
 
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/device"
-	"holdfast/xen/disk/snapshot"
 	"holdfast/xen/disk/sums"
+	"holdfast/xen/disk/view"
 )
 
 const (
 	// PieceBytes is the most that is copied at once. It bounds how long a reflink locks a guest's disk: for 1,024 extents at worst.
 	PieceBytes = 4 << 20
 	// Chunk is the unit in which parts of a piece are replaced. Every piece begins at a multiple of it.
-	Chunk = snapshot.Chunk
+	Chunk = view.Chunk
 )
 
 // Reader is data with checksums, as disk.Closed has them.

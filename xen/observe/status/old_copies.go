@@ -11,8 +11,8 @@ import (
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/core/todo"
-	"holdfast/xen/pool/catalogue"
 	"holdfast/xen/pool/copies"
+	"holdfast/xen/pool/snapshots"
 )
 
 // addOldCopies lists the old copies, and offers those of VMs that have lost their current copy in the middle of a move.
@@ -109,12 +109,12 @@ func whyUncompared(old *copies.Held) string {
 
 // whySnapshotStays names a snapshot on a former home of a VM that a present one cannot get intact, or returns "".
 func (r *Reporter) whySnapshotStays(c *pool.Config, former model.NodeID, heard model.NodeSet) string {
-	for _, e := range catalogue.Read(r.node, c.VM).Snapshots {
+	for _, e := range snapshots.ReadCatalogue(r.node, c.VM).Snapshots {
 		if !e.Holders.Has(former) || !copies.AwaitsHomes(c, &e) {
 			continue
 		}
 		for home := range (c.InSync &^ e.Intact()).All() {
-			if why := cmp.Or(e.Fault(home), e.WhyMissing(c, home, heard)); why != catalogue.Copying {
+			if why := cmp.Or(e.Fault(home), e.WhyMissing(c, home, heard)); why != snapshots.Copying {
 				return fmt.Sprintf("%s lacks the snapshot %s of %s: %s", r.node.MemberName(home), e.Name, r.node.VMName(c.VM), why)
 			}
 		}

@@ -12,21 +12,21 @@ import (
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/core/node"
 	"holdfast/xen/core/todo"
-	"holdfast/xen/pool/catalogue"
+	"holdfast/xen/pool/snapshots"
 )
 
 // addSnapshots adds the snapshots of all VMs, and the to-dos about them.
 func (w *view) addSnapshots(s *v1.StatusResponse) {
 	for i, v := range s.Vms {
 		c := &w.facts.VMs[i].Config
-		for _, e := range catalogue.Read(w.node, c.VM).Snapshots {
+		for _, e := range snapshots.ReadCatalogue(w.node, c.VM).Snapshots {
 			e.Holders = w.withoutReplaced(e.Holders)
 			w.addSnapshot(v, c, &e)
 		}
 	}
 	for id := range w.members.Hosts.All() {
-		var unused []catalogue.Unused
-		w.node.Read(catalogue.UnusedKey(id), &unused)
+		var unused []snapshots.Unused
+		w.node.Read(snapshots.UnusedKey(id), &unused)
 		for _, u := range unused {
 			host := w.node.MemberName(id)
 			text := fmt.Sprintf("%s has a snapshot of an earlier VM %s in %s. Delete that folder, or move it elsewhere.", host, u.VM, u.Folder)
@@ -45,7 +45,7 @@ func (w *view) withoutReplaced(hosts model.NodeSet) model.NodeSet {
 	return hosts
 }
 
-func (w *view) addSnapshot(v *v1.VM, c *pool.Config, e *catalogue.Entry) {
+func (w *view) addSnapshot(v *v1.VM, c *pool.Config, e *snapshots.Entry) {
 	s := &v1.VMSnapshot{
 		Id: e.ID, Name: e.Name, Note: e.Note, Author: e.Author, Time: timestamppb.New(e.Time), Running: e.Running, Bytes: uint64(e.Bytes),
 		Frozen: e.Frozen, Hosts: w.node.MemberNames(e.Intact()), Missing: map[string]string{},
@@ -54,7 +54,7 @@ func (w *view) addSnapshot(v *v1.VM, c *pool.Config, e *catalogue.Entry) {
 		s.Expires = timestamppb.New(e.Expires)
 	}
 	v.Snapshots = append(v.Snapshots, s)
-	for id := range (catalogue.Homes(c) &^ e.Holders).All() {
+	for id := range (snapshots.Homes(c) &^ e.Holders).All() {
 		host, why := w.node.MemberName(id), e.WhyMissing(c, id, w.reached)
 		s.Missing[host] = why
 		if why == e.Missing[id] && !e.Holders.Empty() { // the other reasons have to-dos of their own, or need none
@@ -74,7 +74,7 @@ func (w *view) addSnapshot(v *v1.VM, c *pool.Config, e *catalogue.Entry) {
 }
 
 // addSnapshotFault adds the to-do about a holder that is not intact.
-func (w *view) addSnapshotFault(vm string, e *catalogue.Entry, holder model.NodeID) {
+func (w *view) addSnapshotFault(vm string, e *snapshots.Entry, holder model.NodeID) {
 	host := w.node.MemberName(holder)
 	kind, advice := todo.SnapshotDamaged, "They are repaired once a host that has them can be reached. Check the disk of "+host+"."
 	switch {

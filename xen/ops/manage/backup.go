@@ -15,7 +15,7 @@ import (
 	"holdfast/xen/core/events"
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/archive"
-	"holdfast/xen/disk/snapshot"
+	"holdfast/xen/disk/view"
 	"holdfast/xen/pool/operations"
 	"holdfast/xen/vm/volume"
 )
@@ -89,7 +89,7 @@ func abortWhenLost(ctx context.Context, p *plan, image *volume.Image, read <-cha
 		<-ctx.Done()
 		image.Close()
 	case <-image.Failed():
-		if errors.Is(image.Err(), snapshot.ErrClosed) { // by the writer
+		if errors.Is(image.Err(), view.ErrClosed) { // by the writer
 			<-ctx.Done()
 		}
 	}
@@ -108,10 +108,10 @@ func explainBackupFailure(ctx context.Context, err, sendErr error) string {
 		return context.Cause(ctx).Error()
 	case ctx.Err() != nil || sendErr != nil:
 		return "it was interrupted"
-	case errors.Is(err, snapshot.ErrFull):
+	case errors.Is(err, view.ErrFull):
 		return "the VM overwrote more data than could be kept until it was read (" + reason + "). " +
 			"Write the backup to a faster place, or make more space"
-	case errors.Is(err, snapshot.ErrSlow):
+	case errors.Is(err, view.ErrSlow):
 		return "it would have held up the VM's writes for too long. Repeat it when the disk is less busy"
 	case errors.Is(err, disk.ErrWrong):
 		return reason + ". Holdfast repairs that from the other copy while the VM runs; see holdfast events"

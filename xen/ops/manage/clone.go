@@ -15,7 +15,7 @@ import (
 	"holdfast/xen/disk/archive"
 	"holdfast/xen/disk/snapstore"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/pool/catalogue"
+	"holdfast/xen/pool/snapshots"
 )
 
 // cloneCommands make a VM from the disks or a snapshot of another one, on a host that has them.
@@ -33,7 +33,7 @@ func cloneLine(r request) string {
 // hostOfClone prefers the VM's own host.
 func (m *cloneCommands) hostOfClone(r request) string {
 	clone := r.GetCloneVm()
-	host, listed := m.backups.hostOfImage(clone.GetVm()), catalogue.Read(m.node, m.node.FindVM(clone.GetVm()))
+	host, listed := m.backups.hostOfImage(clone.GetVm()), snapshots.ReadCatalogue(m.node, m.node.FindVM(clone.GetVm()))
 	if e := listed.Find(clone.GetSnapshot()); e != nil {
 		if holders := cmp.Or(e.Sources(m.heard()), e.Holders); !holders.Empty() && !holders.Has(m.node.FindMember(host)) {
 			return m.node.MemberName(holders.First())
@@ -96,7 +96,7 @@ func (m *cloneCommands) presentOrigin(clone *v1.CloneVM, from *origin) error {
 
 // snapshotOrigin is presentOrigin for a snapshot.
 func (m *cloneCommands) snapshotOrigin(clone *v1.CloneVM, from *origin) error {
-	var entry *catalogue.Entry
+	var entry *snapshots.Entry
 	if err := cmp.Or(inLoop(m.node, func() error {
 		source, err := m.planForVM(0, "clone", clone.Vm)
 		if err == nil {

@@ -8,7 +8,7 @@ import (
 
 	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/pool/catalogue"
+	"holdfast/xen/pool/snapshots"
 )
 
 // A command names what it is about, and a name can pass to something else while its caller reads a dry run, or waits for a refusal to
@@ -41,7 +41,7 @@ func (m *core) identify(r request, p *plan) identities {
 		}
 		found[identityKey("VM", name)] = fmt.Sprintf("%d.%d", id, m.node.Pool().Past(id)) // its number alone is used again
 		if key := r.argument("snapshot"); key != "" {
-			snapshots := catalogue.Read(m.node, id)
+			snapshots := snapshots.ReadCatalogue(m.node, id)
 			if entry := snapshots.Find(key); entry != nil {
 				found[identityKey("snapshot", key)] = entry.ID
 			}

@@ -16,8 +16,8 @@ import (
 	"holdfast/xen/disk/space"
 	"holdfast/xen/ops/replace"
 	"holdfast/xen/pool/activity"
-	"holdfast/xen/pool/catalogue"
 	"holdfast/xen/pool/copies"
+	"holdfast/xen/pool/snapshots"
 	"holdfast/xen/vm/volume"
 )
 
@@ -137,10 +137,10 @@ func (m *backupCommands) jobFor(r request, p *plan, with *replacement) *replace.
 	}
 	job.CheckClosed = func() error { return m.checkCopyToReplace(p, with) }
 	if !with.discardPresent {
-		job.Keep = func(ctx context.Context) (catalogue.Entry, error) {
+		job.Keep = func(ctx context.Context) (snapshots.Entry, error) {
 			err := m.node.Do(func() { with.present.localOnly = m.node.Pool().VM(p.engineCommand.VM).InSync.Len() == 1 })
 			if err != nil {
-				return catalogue.Entry{}, err
+				return snapshots.Entry{}, err
 			}
 			return m.takeSnapshot(ctx, p, with.present)
 		}

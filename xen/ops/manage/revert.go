@@ -10,18 +10,18 @@ import (
 	"holdfast/xen/base/units"
 	"holdfast/xen/disk/space"
 	"holdfast/xen/ops/replace"
-	"holdfast/xen/pool/catalogue"
+	"holdfast/xen/pool/snapshots"
 )
 
 // revertedTo returns the snapshot that a request names, or an empty entry.
-func (m *backupCommands) revertedTo(r request) catalogue.Entry {
+func (m *backupCommands) revertedTo(r request) snapshots.Entry {
 	if id := m.node.FindVM(r.argument("vm")); id != 0 {
-		snapshots := catalogue.Read(m.node, id)
+		snapshots := snapshots.ReadCatalogue(m.node, id)
 		if entry := snapshots.Find(r.argument("snapshot")); entry != nil {
 			return *entry
 		}
 	}
-	return catalogue.Entry{}
+	return snapshots.Entry{}
 }
 
 func (m *backupCommands) hostOfRevert(r request) string {
@@ -33,7 +33,7 @@ func (m *backupCommands) hostOfRevert(r request) string {
 // inspectRevert reads the snapshot's manifest.
 func (m *backupCommands) inspectRevert(ctx context.Context, r request) (planner, error) {
 	m.checkCopies(ctx, r.argument("vm"))
-	entry, err := inLoop(m.node, func() catalogue.Entry { return m.revertedTo(r) })
+	entry, err := inLoop(m.node, func() snapshots.Entry { return m.revertedTo(r) })
 	if err != nil {
 		return nil, err
 	}

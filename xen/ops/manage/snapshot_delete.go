@@ -11,12 +11,12 @@ import (
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/core/events"
-	"holdfast/xen/pool/catalogue"
+	"holdfast/xen/pool/snapshots"
 )
 
 // findSnapshot returns the snapshot of a plan's VM that has a name or ID.
-func (m *core) findSnapshot(p *plan, key string) (*catalogue.Entry, error) {
-	c := catalogue.Read(m.node, p.engineCommand.VM)
+func (m *core) findSnapshot(p *plan, key string) (*snapshots.Entry, error) {
+	c := snapshots.ReadCatalogue(m.node, p.engineCommand.VM)
 	if e := c.Find(key); e != nil {
 		return e, nil
 	}
@@ -25,7 +25,7 @@ func (m *core) findSnapshot(p *plan, key string) (*catalogue.Entry, error) {
 }
 
 // checkIntact refuses a snapshot whose damage on this host no other can repair now. It returns a warning if its holders differ.
-func (m *core) checkIntact(vm string, e *catalogue.Entry) (warning string, err error) {
+func (m *core) checkIntact(vm string, e *snapshots.Entry) (warning string, err error) {
 	switch self, host := m.node.Self(), m.node.SelfName(); {
 	case e.Damaged.Has(self) && (e.Holders &^ e.Damaged & m.heard()).Empty():
 		text := fmt.Sprintf("The snapshot %s of %s is damaged on %s, and no reachable host has it intact.", e.Name, vm, host)
@@ -36,7 +36,7 @@ func (m *core) checkIntact(vm string, e *catalogue.Entry) (warning string, err e
 	return "", nil
 }
 
-func snapshotNames(entries []catalogue.Entry) (names []string) {
+func snapshotNames(entries []snapshots.Entry) (names []string) {
 	for _, e := range entries {
 		names = append(names, e.Name)
 	}
@@ -57,8 +57,8 @@ func (m *backupCommands) planDeleteSnapshot(r request) (*plan, error) {
 	if d.All == (d.Snapshot != "") {
 		return nil, refuse(model.CodeInvalid, "Specify either one snapshot or all of them.", api.Command("snapshot", "list", p.vm))
 	}
-	vm, before := p.engineCommand.VM, catalogue.Read(m.node, p.engineCommand.VM)
-	var chosen []catalogue.Entry
+	vm, before := p.engineCommand.VM, snapshots.ReadCatalogue(m.node, p.engineCommand.VM)
+	var chosen []snapshots.Entry
 	var what string
 	p.command = deleteSnapshotLine(r)
 	if d.All {
@@ -68,7 +68,7 @@ func (m *backupCommands) planDeleteSnapshot(r request) (*plan, error) {
 		if err != nil {
 			return nil, err
 		}
-		chosen, what = []catalogue.Entry{*e}, fmt.Sprintf("the snapshot %s of %s", e.Name, p.vm)
+		chosen, what = []snapshots.Entry{*e}, fmt.Sprintf("the snapshot %s of %s", e.Name, p.vm)
 	}
 	p.action, p.result = "delete "+what, "Deleted "+what+"."
 	p.consequence = capitalize(what) + " would be deleted on all hosts. That cannot be undone."
@@ -85,20 +85,20 @@ func (m *backupCommands) planDeleteSnapshot(r request) (*plan, error) {
 		return m.node.Do(func() { p.warning += " The space on " + events.List(m.node.MemberNames(pending)) + " is freed later." })
 	}
 	return p, m.rewrite(r, p, func() (model.Command, error) {
-		c := catalogue.Read(m.node, vm)
+		c := snapshots.ReadCatalogue(m.node, vm)
 		if c.Past != before.Past {
 			return model.Command{}, errors.New("the pool no longer has the VM " + p.vm)
 		}
 		for _, e := range chosen {
 			c.Delete(e.ID)
 		}
-		return catalogue.Write(m.node, vm, c)
+		return snapshots.WriteCatalogue(m.node, vm, c)
 	})
 }
 
 // chooseAllSnapshots returns the snapshots that a deletion of all of them means, and words for those. If the caller has said which ones
 // were confirmed, the others are left out, and the plan warns of them.
-func chooseAllSnapshots(p *plan, listed []catalogue.Entry, confirmed *v1.SnapshotIDs) (chosen []catalogue.Entry, what string) {
+func chooseAllSnapshots(p *plan, listed []snapshots.Entry, confirmed *v1.SnapshotIDs) (chosen []snapshots.Entry, what string) {
 	var kept []string
 	p.snapshots = &v1.SnapshotIDs{}
 	for _, e := range listed {
@@ -121,7 +121,7 @@ func chooseAllSnapshots(p *plan, listed []catalogue.Entry, confirmed *v1.Snapsho
 
 // guardSnapshots refuses to remove a VM that has snapshots from the pool. With force, it says what becomes of them.
 func (m *core) guardSnapshots(p *plan, force bool) error {
-	names := snapshotNames(catalogue.Read(m.node, p.engineCommand.VM).Snapshots)
+	names := snapshotNames(snapshots.ReadCatalogue(m.node, p.engineCommand.VM).Snapshots)
 	switch {
 	case len(names) == 0:
 	case force:
@@ -139,7 +139,7 @@ func (m *core) guardLastHolder(p *plan) error {
 	others := m.node.Members().Staying().Without(host) & m.heard()
 	var only []string
 	for _, c := range m.node.VMs() {
-		for _, e := range catalogue.Read(m.node, c.VM).Snapshots {
+		for _, e := range snapshots.ReadCatalogue(m.node, c.VM).Snapshots {
 			if e.Holders.Has(host) && (e.Intact() & others).Empty() {
 				only = append(only, e.Name+" of "+m.node.VMName(c.VM))
 			}

@@ -15,9 +15,8 @@ import (
 	"holdfast/xen/base/units"
 	"holdfast/xen/core/events"
 	"holdfast/xen/disk/claim"
-	"holdfast/xen/disk/snapshot"
 	"holdfast/xen/disk/space"
-	"holdfast/xen/pool/catalogue"
+	"holdfast/xen/disk/view"
 	"holdfast/xen/pool/settings"
 	"holdfast/xen/pool/snapshots"
 	"holdfast/xen/vm/guest"
@@ -32,7 +31,7 @@ type snapshotSpec struct {
 	prefix       string
 	note, author string
 	expiry       *time.Duration // nil: the VM's snapshot-expiry
-	overLimit    bool           // the VM may have catalogue.MaxSnapshots already
+	overLimit    bool           // the VM may have snapshots.MaxPerVM already
 	// undo says that it is a step of a revert. That stays cancellable, and the snapshot's lifetime begins when it has ended.
 	undo bool
 	// localOnly says not to wait for the other home.
@@ -105,7 +104,7 @@ func (m *backupCommands) lifetime(p *plan, spec snapshotSpec) time.Duration {
 
 // checkSnapshot returns why the pool cannot list another snapshot of a plan's VM, or nil.
 func (m *backupCommands) checkSnapshot(p *plan, spec snapshotSpec) error {
-	c, list := catalogue.Read(m.node, p.engineCommand.VM), api.Command("snapshot", "list", p.vm)
+	c, list := snapshots.ReadCatalogue(m.node, p.engineCommand.VM), api.Command("snapshot", "list", p.vm)
 	switch invalid, host := names.Check(spec.name), m.node.SelfName(); {
 	case spec.name != "" && invalid != nil:
 		return m.invalid(invalid)
@@ -115,10 +114,10 @@ func (m *backupCommands) checkSnapshot(p *plan, spec snapshotSpec) error {
 		return m.explain(p, model.CodeNoQuorum, "")
 	case c.Find(spec.name) != nil:
 		return refuse(model.CodeExists, fmt.Sprintf("%s already has a snapshot %s. Choose another name.", p.vm, spec.name), list)
-	case len(c.Snapshots) >= catalogue.MaxSnapshots && !spec.overLimit:
-		return refuse(model.CodeTooLarge, fmt.Sprintf("%s has reached the limit of %d snapshots. Delete some first.", p.vm, catalogue.MaxSnapshots), list)
-	case !catalogue.HasRoom(m.node, p.engineCommand.VM):
-		return refuse(model.CodeTooLarge, capitalize(catalogue.ErrFull.Error())+". Delete some first.", list)
+	case len(c.Snapshots) >= snapshots.MaxPerVM && !spec.overLimit:
+		return refuse(model.CodeTooLarge, fmt.Sprintf("%s has reached the limit of %d snapshots. Delete some first.", p.vm, snapshots.MaxPerVM), list)
+	case !snapshots.HasRoom(m.node, p.engineCommand.VM):
+		return refuse(model.CodeTooLarge, capitalize(snapshots.ErrCatalogueFull.Error())+". Delete some first.", list)
 	case m.node.Members().Leaving.Has(m.node.Self()):
 		return refuse(model.CodeUnavailable, host+" is leaving the pool, and takes no snapshots. Wait until "+p.vm+" has moved.", "holdfast status")
 	}
@@ -127,7 +126,7 @@ func (m *backupCommands) checkSnapshot(p *plan, spec snapshotSpec) error {
 
 // snapshotName returns the name of a snapshot that is taken now.
 func (m *backupCommands) snapshotName(p *plan, spec snapshotSpec) string {
-	c := catalogue.Read(m.node, p.engineCommand.VM)
+	c := snapshots.ReadCatalogue(m.node, p.engineCommand.VM)
 	base := spec.prefix + time.Now().In(settings.Read(m.node).Zone).Format("20060102-150405")
 	name := base
 	for i := 2; c.Find(name) != nil; i++ {
@@ -137,12 +136,12 @@ func (m *backupCommands) snapshotName(p *plan, spec snapshotSpec) string {
 }
 
 // takeSnapshot takes one of a plan's VM on this host. It must not be called in the loop.
-func (m *backupCommands) takeSnapshot(ctx context.Context, p *plan, spec snapshotSpec) (catalogue.Entry, error) {
+func (m *backupCommands) takeSnapshot(ctx context.Context, p *plan, spec snapshotSpec) (snapshots.Entry, error) {
 	e, err := m.storeSnapshot(ctx, p, spec)
 	switch {
 	case errors.As(err, new(answerError)) || errors.Is(err, snapshots.ErrNotListed):
 		return e, err
-	case errors.Is(err, snapshot.ErrFull):
+	case errors.Is(err, view.ErrFull):
 		return e, fmt.Errorf("the snapshot of %s failed: there was no space for the data that the VM overwrote meanwhile", p.vm)
 	case err != nil:
 		return e, fmt.Errorf("the snapshot of %s failed: %s", p.vm, explainBackupFailure(ctx, err, nil))
@@ -152,13 +151,13 @@ func (m *backupCommands) takeSnapshot(ctx context.Context, p *plan, spec snapsho
 	return e, nil
 }
 
-func (m *backupCommands) storeSnapshot(ctx context.Context, p *plan, spec snapshotSpec) (catalogue.Entry, error) {
+func (m *backupCommands) storeSnapshot(ctx context.Context, p *plan, spec snapshotSpec) (snapshots.Entry, error) {
 	if err := m.confirmExposed(ctx, p); err != nil {
-		return catalogue.Entry{}, err
+		return snapshots.Entry{}, err
 	}
 	grant, err := m.cfg.Volumes.Space().Admit(space.Request{Image: p.vm})
 	if err != nil {
-		return catalogue.Entry{}, err
+		return snapshots.Entry{}, err
 	}
 	defer grant.Release()
 	r := snapshots.Request{Commit: ctx.Err}
@@ -181,7 +180,7 @@ func (m *backupCommands) storeSnapshot(ctx context.Context, p *plan, spec snapsh
 		return m.checkSnapshot(p, spec)
 	})
 	if err != nil {
-		return catalogue.Entry{}, err
+		return snapshots.Entry{}, err
 	}
 	r.Manifest.Manifest = manifest
 	return m.cfg.Snapshots.Take(ctx, image, r)

@@ -6,8 +6,8 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/pool/activity"
-	"holdfast/xen/pool/catalogue"
 	"holdfast/xen/pool/operations"
+	"holdfast/xen/pool/snapshots"
 	"holdfast/xen/vm/volume"
 )
 
@@ -25,7 +25,7 @@ type Job struct {
 	MustBeOff bool
 
 	// Keep takes the snapshot of the present disks. If it is nil, they are given up.
-	Keep func(context.Context) (catalogue.Entry, error)
+	Keep func(context.Context) (snapshots.Entry, error)
 	// Check repeats the command's checks when the stage is full. CheckClosed runs in the loop, up to the very moment of the decision.
 	Check       func(context.Context) error
 	CheckClosed func() error

@@ -9,8 +9,8 @@ import (
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/snapstore"
 	"holdfast/xen/disk/space"
-	"holdfast/xen/pool/catalogue"
 	"holdfast/xen/pool/cluster"
+	"holdfast/xen/pool/snapshots"
 	"holdfast/xen/vm/volume"
 )
 
@@ -53,7 +53,7 @@ func (r *Runner) answerFollowRestore(ctx context.Context, _ model.NodeID, f *fol
 	}
 	var disks *volume.Volume
 	_ = r.node.Do(func() { // or the daemon ends
-		if entry := catalogue.Read(r.node, f.VM).Find(f.Snapshot); entry != nil && entry.Intact().Has(r.node.Self()) {
+		if entry := snapshots.ReadCatalogue(r.node, f.VM).Find(f.Snapshot); entry != nil && entry.Intact().Has(r.node.Self()) {
 			disks = r.volume(f.VM)
 		}
 	})

@@ -9,8 +9,8 @@ import (
 	"holdfast/engine/pool"
 	"holdfast/engine/runner"
 	"holdfast/xen/core/node"
-	"holdfast/xen/pool/catalogue"
 	"holdfast/xen/pool/cluster"
+	"holdfast/xen/pool/snapshots"
 )
 
 // The log retains a leaving host until it is dismissed here. A host that runs does that itself, when it has deleted its old copies and
@@ -79,7 +79,7 @@ func (k *Keeper) departures() (all []departure) {
 	}
 	for _, c := range n.VMs() {
 		hosts &^= c.Hosts()
-		for _, e := range catalogue.Read(n, c.VM).Snapshots {
+		for _, e := range snapshots.ReadCatalogue(n, c.VM).Snapshots {
 			if AwaitsHomes(&c, &e) {
 				hosts &^= e.Holders
 			}
@@ -111,8 +111,8 @@ func (k *Keeper) heardNearby() (heard model.NodeSet) {
 }
 
 // AwaitsHomes reports whether a snapshot retains the leaving hosts that hold it.
-func AwaitsHomes(c *pool.Config, e *catalogue.Entry) bool {
-	return !(catalogue.Homes(c) &^ e.Intact()).Empty()
+func AwaitsHomes(c *pool.Config, e *snapshots.Entry) bool {
+	return !(snapshots.Homes(c) &^ e.Intact()).Empty()
 }
 
 // hasHandedOver reports whether this host has no snapshot, and only such old copies as it cannot delete. It is for the loop.
@@ -128,8 +128,10 @@ func (k *Keeper) hasHandedOver() bool {
 
 // HoldsSnapshots reports whether a host holds any snapshot. A former home does until the present ones have it. It is for the loop.
 func HoldsSnapshots(n *node.Node, host model.NodeID) bool {
-	holds := func(e catalogue.Entry) bool { return e.Holders.Has(host) }
-	return slices.ContainsFunc(n.VMs(), func(c pool.Config) bool { return slices.ContainsFunc(catalogue.Read(n, c.VM).Snapshots, holds) })
+	holds := func(e snapshots.Entry) bool { return e.Holders.Has(host) }
+	return slices.ContainsFunc(n.VMs(), func(c pool.Config) bool {
+		return slices.ContainsFunc(snapshots.ReadCatalogue(n, c.VM).Snapshots, holds)
+	})
 }
 
 // dismiss lets a host leave the pool, unless its data is still needed.

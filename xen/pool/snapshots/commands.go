@@ -10,7 +10,6 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/disk/snapstore"
 	"holdfast/xen/disk/space"
-	"holdfast/xen/pool/catalogue"
 	"holdfast/xen/pool/cluster"
 	"holdfast/xen/vm/volume"
 )
@@ -56,7 +55,7 @@ func (k *Keeper) CheckOtherHome(ctx context.Context, name string) (host model.No
 	if err != nil {
 		return model.NoNode, ""
 	}
-	if host, why = vm.lacking(&catalogue.Entry{Holders: model.Nodes(k.node.Self())}); why != catalogue.Copying {
+	if host, why = vm.lacking(&Entry{Holders: model.Nodes(k.node.Self())}); why != Copying {
 		return host, why
 	}
 	_, err = cluster.Ask[string, struct{}](ctx, k.cfg.Cluster, host, methodCheck, &name, 0)
@@ -67,10 +66,10 @@ func (k *Keeper) CheckOtherHome(ctx context.Context, name string) (host model.No
 }
 
 // Take stores an image as a snapshot, and closes it. It returns when the snapshot is in the catalogue.
-func (k *Keeper) Take(ctx context.Context, image *volume.Image, r Request) (catalogue.Entry, error) {
+func (k *Keeper) Take(ctx context.Context, image *volume.Image, r Request) (Entry, error) {
 	r.ID, r.Pool = fmt.Sprintf("%016x", rand.Uint64()), k.cfg.Pool
 	if err := k.write(ctx, image, r); err != nil {
-		return catalogue.Entry{}, err
+		return Entry{}, err
 	}
 	began := time.Now()
 	vm, err := k.await(ctx, r.Owner.VM, func(vm *vmState) bool {
@@ -78,9 +77,9 @@ func (k *Keeper) Take(ctx context.Context, image *volume.Image, r Request) (cata
 	})
 	switch {
 	case err == nil && vm.Deletion(r.ID) != nil:
-		return catalogue.Entry{}, errors.New("it was deleted, or has expired already")
+		return Entry{}, errors.New("it was deleted, or has expired already")
 	case err != nil || vm.Find(r.ID) == nil:
-		return catalogue.Entry{}, ErrNotListed
+		return Entry{}, ErrNotListed
 	}
 	return *vm.Find(r.ID), nil
 }
@@ -109,7 +108,7 @@ func (k *Keeper) AwaitOtherHome(ctx context.Context, id model.VMID, snapshot str
 	var percent uint32
 	advanced := time.Now()
 	_, _ = k.await(ctx, id, func(vm *vmState) bool { // after an error, the last reason stands
-		if host, why = vm.lacking(vm.Find(snapshot)); why != catalogue.Copying {
+		if host, why = vm.lacking(vm.Find(snapshot)); why != Copying {
 			return true
 		}
 		if s, err := k.askState(ctx, host, snapshot); err == nil && s.Percent > percent {

@@ -8,7 +8,6 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/core/events"
 	"holdfast/xen/pool/activity"
-	"holdfast/xen/pool/catalogue"
 	"holdfast/xen/pool/cluster"
 )
 
@@ -30,7 +29,7 @@ func (k *Keeper) expiryAfter(ctx context.Context, vm *vmState, lifetime time.Dur
 
 // pendingLifetime returns the lifetime of a snapshot from before a revert if that has yet to begin, and otherwise 0. Only the manifest
 // has it, because a member of an earlier release would drop it whenever it rewrites the catalogue.
-func (p *pass) pendingLifetime(e catalogue.Entry) time.Duration {
+func (p *pass) pendingLifetime(e Entry) time.Duration {
 	for _, m := range p.files {
 		if m.ID == e.ID && e.Expires.IsZero() {
 			return time.Duration(m.LifetimeSeconds) * time.Second
@@ -41,7 +40,7 @@ func (p *pass) pendingLifetime(e catalogue.Entry) time.Duration {
 
 // beginLifetime gives the snapshot from before a revert its time of expiry, once that revert has ended. Every holder tries, because the
 // daemon that ran the revert may be gone.
-func (k *Keeper) beginLifetime(ctx context.Context, vm *vmState, e catalogue.Entry, lifetime time.Duration) error {
+func (k *Keeper) beginLifetime(ctx context.Context, vm *vmState, e Entry, lifetime time.Duration) error {
 	request := activity.Request{Command: activity.BeginLifetime, VM: vm.owner.VM}
 	k.cfg.Activity.Refresh(ctx, request)
 	var ended bool
@@ -49,7 +48,7 @@ func (k *Keeper) beginLifetime(ctx context.Context, vm *vmState, e catalogue.Ent
 		return errLater
 	}
 	expires := k.expiryAfter(ctx, vm, lifetime)
-	return k.update(ctx, vm.owner, func(c *catalogue.Catalogue) bool {
+	return k.update(ctx, vm.owner, func(c *Catalogue) bool {
 		now := c.Find(e.ID)
 		if now == nil || !now.Expires.IsZero() {
 			return false
@@ -60,7 +59,7 @@ func (k *Keeper) beginLifetime(ctx context.Context, vm *vmState, e catalogue.Ent
 }
 
 // expire deletes a snapshot whose time is over.
-func (k *Keeper) expire(ctx context.Context, vm *vmState, e catalogue.Entry, pendingLifetime time.Duration) error {
+func (k *Keeper) expire(ctx context.Context, vm *vmState, e Entry, pendingLifetime time.Duration) error {
 	switch left := e.Expires.Sub(k.cfg.Clock()); {
 	case pendingLifetime > 0:
 		return k.beginLifetime(ctx, vm, e, pendingLifetime)
@@ -72,7 +71,7 @@ func (k *Keeper) expire(ctx context.Context, vm *vmState, e catalogue.Entry, pen
 	if times := k.clocks(ctx, vm.heard); len(times) < 2 || times[(len(times)-1)/2].Before(e.Expires) {
 		return errLater
 	}
-	err := k.update(ctx, vm.owner, func(c *catalogue.Catalogue) bool { return c.Delete(e.ID) })
+	err := k.update(ctx, vm.owner, func(c *Catalogue) bool { return c.Delete(e.ID) })
 	if err == nil {
 		k.cfg.Events.Say(events.SnapshotExpired, vm.owner.Name, "", e.Name)
 	}

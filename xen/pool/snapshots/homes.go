@@ -11,7 +11,6 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/disk/snapstore"
 	"holdfast/xen/disk/space"
-	"holdfast/xen/pool/catalogue"
 	"holdfast/xen/pool/cluster"
 	"holdfast/xen/vm/volume"
 )
@@ -47,7 +46,7 @@ type fetch struct {
 }
 
 // startFetch begins an attempt, if one is due. It waits for the resync of the copy, with which the snapshot shares most of its data.
-func (k *Keeper) startFetch(ctx context.Context, vm *vmState, e catalogue.Entry) error {
+func (k *Keeper) startFetch(ctx context.Context, vm *vmState, e Entry) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	var busy []model.VMID

@@ -17,7 +17,6 @@ import (
 	"holdfast/xen/disk/claim"
 	"holdfast/xen/disk/snapstore"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/pool/catalogue"
 	"holdfast/xen/pool/cluster"
 )
 
@@ -34,7 +33,7 @@ var errLater = errors.New("a snapshot has to wait")
 
 // vmState is what the loop knew about a VM at one moment.
 type vmState struct {
-	catalogue.Catalogue
+	Catalogue
 	owner   claim.Owner
 	host    string // the name of this one
 	config  pool.Config
@@ -45,7 +44,7 @@ type vmState struct {
 func (k *Keeper) read(id model.VMID) (*vmState, error) {
 	vm := &vmState{}
 	return vm, k.node.Do(func() {
-		vm.Catalogue, vm.config, vm.changed = catalogue.Read(k.node, id), k.node.Pool().VM(id), k.changed
+		vm.Catalogue, vm.config, vm.changed = ReadCatalogue(k.node, id), k.node.Pool().VM(id), k.changed
 		vm.owner = claim.Owner{Name: k.node.DefinedName(id), VM: id, Past: vm.Past}
 		vm.host = k.node.SelfName()
 		vm.heard, _ = k.node.Reach()
@@ -53,8 +52,8 @@ func (k *Keeper) read(id model.VMID) (*vmState, error) {
 }
 
 // lacking returns a home that lacks a snapshot, and why. The reason is empty if none does, or if e is nil.
-func (vm *vmState) lacking(e *catalogue.Entry) (host model.NodeID, why string) {
-	homes := catalogue.Homes(&vm.config)
+func (vm *vmState) lacking(e *Entry) (host model.NodeID, why string) {
+	homes := Homes(&vm.config)
 	if e == nil || e.Holders&homes == homes {
 		return model.NoNode, ""
 	}
@@ -134,7 +133,7 @@ func (p *pass) accountFor(id string) bool {
 }
 
 // remove carries out a deletion. Every host does so once, because it may have files that are too damaged to be listed.
-func (p *pass) remove(ctx context.Context, vm *vmState, d catalogue.Deletion) error {
+func (p *pass) remove(ctx context.Context, vm *vmState, d Deletion) error {
 	has, pending := p.accountFor(d.ID), d.Pending.Has(p.node.Self())
 	if done := p.removed[d.ID] && !has && !pending; done || p.pinned(d.ID) {
 		return nil
@@ -145,7 +144,7 @@ func (p *pass) remove(ctx context.Context, vm *vmState, d catalogue.Deletion) er
 	if err != nil || !pending {
 		return err
 	}
-	return p.update(ctx, vm.owner, func(c *catalogue.Catalogue) bool {
+	return p.update(ctx, vm.owner, func(c *Catalogue) bool {
 		now := c.Deletion(d.ID)
 		if now != nil {
 			now.Pending = now.Pending.Without(p.node.Self())
@@ -158,7 +157,7 @@ func (p *pass) remove(ctx context.Context, vm *vmState, d catalogue.Deletion) er
 const reasonNotUpgraded = "it runs an earlier release"
 
 // settle takes the next step for a snapshot that is listed.
-func (p *pass) settle(ctx context.Context, vm *vmState, e catalogue.Entry, has bool) error {
+func (p *pass) settle(ctx context.Context, vm *vmState, e Entry, has bool) error {
 	switch self := p.node.Self(); {
 	case has && !e.Holders.Has(self):
 		return p.enter(ctx, vm.owner, e)
@@ -166,7 +165,7 @@ func (p *pass) settle(ctx context.Context, vm *vmState, e catalogue.Entry, has b
 		return p.withdraw(ctx, vm, e, self, cmp.Or(p.unreadable, errors.New("its files are gone or unreadable")))
 	case !has && e.Missing[self] == reasonNotUpgraded:
 		return p.withdraw(ctx, vm, e, self, nil)
-	case !has && catalogue.Homes(&vm.config).Has(self):
+	case !has && Homes(&vm.config).Has(self):
 		return p.startFetch(ctx, vm, e)
 	case has && !(vm.config.Homes | vm.config.Former).Has(self):
 		return p.retire(ctx, vm, e)
@@ -175,9 +174,9 @@ func (p *pass) settle(ctx context.Context, vm *vmState, e catalogue.Entry, has b
 }
 
 // enter records that this host holds a snapshot.
-func (k *Keeper) enter(ctx context.Context, vm claim.Owner, e catalogue.Entry) error {
+func (k *Keeper) enter(ctx context.Context, vm claim.Owner, e Entry) error {
 	var host string
-	err := k.update(ctx, vm, func(c *catalogue.Catalogue) bool {
+	err := k.update(ctx, vm, func(c *Catalogue) bool {
 		host = k.node.SelfName()
 		c.Add(e)
 		now := c.Find(e.ID)
@@ -194,7 +193,7 @@ func (k *Keeper) enter(ctx context.Context, vm claim.Owner, e catalogue.Entry) e
 }
 
 // withdraw records that a host does not hold a snapshot. why is nil if it need not.
-func (k *Keeper) withdraw(ctx context.Context, vm *vmState, e catalogue.Entry, host model.NodeID, why error) error {
+func (k *Keeper) withdraw(ctx context.Context, vm *vmState, e Entry, host model.NodeID, why error) error {
 	var name, reason string
 	if why != nil {
 		reason = reasonOf(why)
@@ -202,7 +201,7 @@ func (k *Keeper) withdraw(ctx context.Context, vm *vmState, e catalogue.Entry, h
 	if !e.Holders.Has(host) && e.Missing[host] == reason {
 		return nil
 	}
-	err := k.update(ctx, vm.owner, func(c *catalogue.Catalogue) bool {
+	err := k.update(ctx, vm.owner, func(c *Catalogue) bool {
 		name = k.node.MemberName(host)
 		now := c.Find(e.ID)
 		if now == nil {
@@ -228,7 +227,7 @@ func reasonOf(err error) string {
 
 // enterUnlisted enters the snapshots that are new, or that the log has lost. It publishes those of no VM as unused.
 func (p *pass) enterUnlisted(ctx context.Context) (failures error) {
-	var unused, published []catalogue.Unused
+	var unused, published []Unused
 	for _, m := range p.files {
 		var belongs bool
 		if err := p.node.Do(func() { belongs = p.belongs(&m) }); err != nil {
@@ -237,10 +236,10 @@ func (p *pass) enterUnlisted(ctx context.Context) (failures error) {
 		if belongs && p.isFinal(&m) {
 			failures = errors.Join(failures, p.enter(ctx, m.Owner, entryOf(&m)))
 		} else if !belongs && len(unused) < maxUnused {
-			unused = append(unused, catalogue.Unused{VM: m.Owner.Name, Folder: p.store.Path(&m)})
+			unused = append(unused, Unused{VM: m.Owner.Name, Folder: p.store.Path(&m)})
 		}
 	}
-	key := catalogue.UnusedKey(p.node.Self())
+	key := UnusedKey(p.node.Self())
 	if err := p.node.Do(func() { p.node.Read(key, &published) }); err != nil || slices.Equal(unused, published) {
 		return errors.Join(failures, err)
 	}
@@ -270,8 +269,8 @@ func (k *Keeper) belongs(m *snapstore.Manifest) bool {
 	return m.Pool == k.cfg.Pool && k.cfg.Volumes.InPool(m.Owner) && uuid(m.Config) == uuid(definition.Config)
 }
 
-func entryOf(m *snapstore.Manifest) catalogue.Entry {
-	e := catalogue.Entry{ID: m.ID, Name: m.Name, Note: m.Note, Author: m.Author, Time: m.Time, Expires: m.Expires}
+func entryOf(m *snapstore.Manifest) Entry {
+	e := Entry{ID: m.ID, Name: m.Name, Note: m.Note, Author: m.Author, Time: m.Time, Expires: m.Expires}
 	e.Running, e.Frozen = m.Running, m.Frozen
 	for _, d := range m.Disks {
 		e.Bytes += d.Size

@@ -7,7 +7,6 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/engine/planted"
-	"holdfast/xen/pool/catalogue"
 	"holdfast/xen/pool/cluster"
 )
 
@@ -26,8 +25,8 @@ type verification struct {
 
 // retire removes a snapshot from a former home, once each present home has read every block of it since this host began to ask, and says
 // that it keeps it. This host stops saying so before it asks, so that hosts whose logs differ cannot all rely on each other.
-func (p *pass) retire(ctx context.Context, vm *vmState, e catalogue.Entry) error {
-	homes := catalogue.Homes(&vm.config)
+func (p *pass) retire(ctx context.Context, vm *vmState, e Entry) error {
+	homes := Homes(&vm.config)
 	if homes.Empty() || e.Intact()&homes != homes || p.pinned(e.ID) {
 		return nil
 	}

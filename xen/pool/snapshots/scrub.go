@@ -8,7 +8,6 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/core/events"
 	"holdfast/xen/disk/snapstore"
-	"holdfast/xen/pool/catalogue"
 )
 
 const (
@@ -110,7 +109,7 @@ func (k *Keeper) withChecker(ctx context.Context, id string, progress func(uint3
 		c.Find = disks.BlockFinder(ctx, vm.heard)
 	}
 	holders := e.Holders
-	if host, why := vm.lacking(e); why == catalogue.Copying { // it is about to have the checksums of its own copy
+	if host, why := vm.lacking(e); why == Copying { // it is about to have the checksums of its own copy
 		holders = holders.With(host)
 	}
 	for host := range holders.Without(k.node.Self()).All() {
@@ -130,7 +129,7 @@ func (k *Keeper) withChecker(ctx context.Context, id string, progress func(uint3
 }
 
 // publishHealth brings the catalogue in line with what this host knows about the blocks of a snapshot.
-func (k *Keeper) publishHealth(ctx context.Context, vm *vmState, e catalogue.Entry) error {
+func (k *Keeper) publishHealth(ctx context.Context, vm *vmState, e Entry) error {
 	self, h := k.node.Self(), k.store.Health(e.ID)
 	published := e.Fault(self)
 	setHealth(&e, self, h)
@@ -138,7 +137,7 @@ func (k *Keeper) publishHealth(ctx context.Context, vm *vmState, e catalogue.Ent
 	if fault == published {
 		return nil
 	}
-	err := k.update(ctx, vm.owner, func(c *catalogue.Catalogue) bool {
+	err := k.update(ctx, vm.owner, func(c *Catalogue) bool {
 		now := c.Find(e.ID)
 		if now != nil {
 			setHealth(now, self, h)
@@ -156,7 +155,7 @@ func (k *Keeper) publishHealth(ctx context.Context, vm *vmState, e catalogue.Ent
 	return err
 }
 
-func setHealth(e *catalogue.Entry, host model.NodeID, h snapstore.Health) {
+func setHealth(e *Entry, host model.NodeID, h snapstore.Health) {
 	e.Damaged, e.Differing = e.Damaged.Without(host), e.Differing.Without(host)
 	if len(h.Damaged) > 0 {
 		e.Damaged = e.Damaged.With(host)

@@ -1,13 +1,3 @@
-// Package snapshots keeps a host's snapshots and the pool's catalogue of them in line with each other.
-//
-//	Take ─► files here ─► in the catalogue ─► the other home fetches it ─► deleted or expired ─► each holder removes its files
-//
-// The files are the truth (R11). A host enters what it has, also after a crash or an override, and withdraws what it has lost. It
-// removes files only for a deletion in the log or, once the VM has left it, when all of the VM's homes have read them intact.
-//
-// One goroutine reconciles, and starts others that fetch. Another one scrubs and repairs. They have no timers while there are no
-// snapshots. No method is for the loop, except Pin. The wiring calls New before it starts the node, Start after that,
-// and Wait after it has ended.
 package snapshots
 
 import (
@@ -24,9 +14,7 @@ import (
 	"holdfast/xen/disk/claim"
 	"holdfast/xen/disk/snapstore"
 	"holdfast/xen/pool/activity"
-	"holdfast/xen/pool/catalogue"
 	"holdfast/xen/pool/cluster"
-	"holdfast/xen/pool/snapsync"
 	"holdfast/xen/vm/guest"
 	"holdfast/xen/vm/guestconfig"
 	"holdfast/xen/vm/volume"
@@ -51,7 +39,7 @@ type Keeper struct {
 	cfg      Config
 	node     *node.Node
 	store    *snapstore.Store
-	transfer *snapsync.Service
+	transfer *transferService
 	due      chan struct{}
 	scrubDue chan struct{}
 	toVerify sync.Map // the IDs of the snapshots whose verification a former home waits for
@@ -82,7 +70,7 @@ type version struct {
 // New returns a Keeper, and registers it with the node and the cluster.
 func New(cfg Config) *Keeper {
 	k := &Keeper{
-		cfg: cfg, node: cfg.Node, store: cfg.Volumes.Snapshots(), transfer: snapsync.New(cfg.Cluster, cfg.Volumes.Snapshots()),
+		cfg: cfg, node: cfg.Node, store: cfg.Volumes.Snapshots(), transfer: newTransferService(cfg.Cluster, cfg.Volumes.Snapshots()),
 		due: make(chan struct{}, 1), changed: make(chan struct{}), fetches: map[string]*fetch{}, removed: map[string]bool{},
 		scrubDue: make(chan struct{}, 1),
 	}
@@ -113,7 +101,7 @@ func (k *Keeper) Wait() { k.running.Wait() }
 func (k *Keeper) followLog() {
 	var versions []version
 	for _, c := range k.node.VMs() {
-		if document := k.node.Document(catalogue.Key(c.VM)); document.Revision != 0 {
+		if document := k.node.Document(CatalogueKey(c.VM)); document.Revision != 0 {
 			versions = append(versions, version{c.Gen, document})
 		}
 	}
@@ -172,13 +160,13 @@ var (
 )
 
 // update commits a change of a VM's catalogue. change runs in the loop, and reports whether it still applies.
-func (k *Keeper) update(ctx context.Context, vm claim.Owner, change func(*catalogue.Catalogue) bool) error {
+func (k *Keeper) update(ctx context.Context, vm claim.Owner, change func(*Catalogue) bool) error {
 	return k.rewrite(ctx, func() (model.Command, error) {
-		c := catalogue.Read(k.node, vm.VM)
+		c := ReadCatalogue(k.node, vm.VM)
 		if !k.cfg.Volumes.InPool(vm) || !change(&c) {
 			return model.Command{}, errChanged
 		}
-		return catalogue.Write(k.node, vm.VM, c)
+		return WriteCatalogue(k.node, vm.VM, c)
 	})
 }
 

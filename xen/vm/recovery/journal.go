@@ -9,7 +9,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/device"
-	"holdfast/xen/disk/snapshot"
+	"holdfast/xen/disk/view"
 )
 
 // Journal moves a recovery copy from one point to the next, atomically.
@@ -35,7 +35,7 @@ type Journal struct {
 	seeding bool
 	// touched are the extents that an entry has changed, or will, since the journal was last empty.
 	touched  model.Bitmap
-	snapshot *snapshot.Snapshot // of a recovery test; may be nil
+	snapshot *view.View // of a recovery test; may be nil
 	decoder  decoder
 	buffer   []byte
 }
@@ -360,15 +360,15 @@ const snapshotReserve = 2 * maxSegment
 
 // Snapshot returns a writable view of the point that the copy is at, while later points are applied. The caller has to close it. It takes
 // the place of any earlier one.
-func (j *Journal) Snapshot() (*snapshot.Snapshot, error) {
+func (j *Journal) Snapshot() (*view.View, error) {
 	if j.err != nil {
 		return nil, j.err
 	}
-	s, err := snapshot.New(snapshot.Config{
+	s, err := view.New(view.Config{
 		Disk: copyReader{j.copy}, Size: j.copy.Head().Size, Folder: j.place.Folder, Reserve: snapshotReserve, Room: j.place.Room,
 	})
 	if err == nil {
-		j.snapshot.Fail(snapshot.ErrClosed)
+		j.snapshot.Fail(view.ErrClosed)
 		j.snapshot = s
 	}
 	return s, err

@@ -92,7 +92,7 @@ func (b *Basis) Finish() error {
 }
 
 // Suspects returns a function that reports whether a piece may differ from the snapshot, and shortens it to where that changes. theirs
-// is the other host's Intent from the snapshot's instant until after Finish, or nil. Package snapsync has the argument.
+// is the other host's Intent from the snapshot's instant until after Finish, or nil. Package snapshots has the argument.
 func (b *Basis) Suspects(theirs *Intent) func(*snapstore.Piece) bool {
 	ours := b.tracker.Intent()
 	if b.unsure || ours == nil || theirs == nil || !ours.comparable(theirs) || !slices.Equal(ours.Parts, b.parts) {

@@ -17,7 +17,7 @@
 // The copy is written to, deleted and renamed only through this host's claims (package claim). Before it is opened or removed, inspect.go
 // and recognize.go gather the facts, runner.CopyState chooses the action, and lifecycle.go performs it.
 //
-// A backup reads the primary's copy through a copy-before-write view (package snapshot). It waits like a packet in the plug before its
+// A backup reads the primary's copy through a copy-before-write view (package view). It waits like a packet in the plug before its
 // first byte leaves, so no failover can take back what it shows. A restore is a keep-copy whose change the daemon makes itself.
 //
 // # Blocks without a checksum

@@ -10,8 +10,8 @@ import (
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/device"
 	"holdfast/xen/disk/layout"
-	"holdfast/xen/disk/snapshot"
 	"holdfast/xen/disk/snapstore"
+	"holdfast/xen/disk/view"
 )
 
 // Why an image is lost.
@@ -29,7 +29,7 @@ const spillReserve = 128 << 20
 type Image struct {
 	backgroundReader
 	parts   []layout.Part
-	view    *snapshot.Snapshot
+	view    *view.View
 	tracker *Tracker
 }
 
@@ -72,7 +72,7 @@ func (v *Volume) TakeImage(ctx context.Context, spillLimit int64, atInstant func
 	}
 	defer v.node.Post(func() { v.offline.backups-- })
 	image := &Image{backgroundReader: backgroundReader{v: v, open: open}, parts: g.parts}
-	cfg := snapshot.Config{Size: g.head.Size, Folder: v.store.Folder(), Limit: spillLimit, Reserve: spillReserve, Timeout: v.imageDelay() / 2}
+	cfg := view.Config{Size: g.head.Size, Folder: v.store.Folder(), Limit: spillLimit, Reserve: spillReserve, Timeout: v.imageDelay() / 2}
 	var err error
 	switch {
 	case baseline != nil && v.halfWritten(baseline, g):
@@ -95,7 +95,7 @@ func (v *Volume) TakeImage(ctx context.Context, spillLimit int64, atInstant func
 	if free, err := device.Room(cfg.Folder); err == nil && spillLimit == 0 {
 		cfg.Limit = max(free/2, 1)
 	}
-	if image.view, err = snapshot.New(cfg); err != nil {
+	if image.view, err = view.New(cfg); err != nil {
 		return nil, errors.Join(err, image.closeDisks())
 	}
 	go image.freeWhenFailed()
@@ -172,10 +172,10 @@ func (v *Volume) preserving(at, n int64, write func(*disk.Copy) error) func(*dis
 	if v.image == nil || !v.image.view.Needs(at, n) {
 		return write
 	}
-	view := v.image.view
-	late := time.AfterFunc(v.imageDelay(), func() { view.Fail(snapshot.ErrSlow) }) // the time in the queue counts too
+	image := v.image.view
+	late := time.AfterFunc(v.imageDelay(), func() { image.Fail(view.ErrSlow) }) // the time in the queue counts too
 	return func(c *disk.Copy) error {
-		view.Preserve(at, n)
+		image.Preserve(at, n)
 		late.Stop()
 		return write(c)
 	}
@@ -214,7 +214,7 @@ func (r *backgroundReader) closeDisks() error {
 
 // Next reads a part of a disk from an offset on, into b. It returns how many bytes it has passed; if sparse is set they are zeros,
 // may be more than b has, and b is not used.
-// Each part can be read only once. The offset and the length of b must be multiples of snapshot.Chunk.
+// Each part can be read only once. The offset and the length of b must be multiples of view.Chunk.
 func (i *Image) Next(index int, offset int64, b []byte) (n int, sparse bool, err error) {
 	at, contiguous := layout.Place(i.parts, index, offset)
 	size := min(contiguous, int64(len(b)))
@@ -259,4 +259,4 @@ func (i *Image) Err() error {
 }
 
 // Close ends the image.
-func (i *Image) Close() { i.view.Fail(snapshot.ErrClosed) }
+func (i *Image) Close() { i.view.Fail(view.ErrClosed) }

@@ -5,7 +5,7 @@ import (
 
 	"holdfast/xen/disk/layout"
 	"holdfast/xen/disk/nbd"
-	"holdfast/xen/disk/snapshot"
+	"holdfast/xen/disk/view"
 	"holdfast/xen/vm/recovery"
 )
 
@@ -18,7 +18,7 @@ type TestDisks struct {
 	parts     []layout.Part
 	listeners *listeners
 	taken     chan struct{} // closed when snapshot and err are set
-	snapshot  *snapshot.Snapshot
+	snapshot  *view.View
 	err       error
 }
 

@@ -1,8 +1,4 @@
-// Package catalogue is what the pool's log says about snapshots: which ones each VM has, which hosts hold them, and which were deleted.
-// The files on the hosts are the truth, and package snapshots keeps the log in line with them.
-//
-// The package has no state. Whatever takes a node is for the loop.
-package catalogue
+package snapshots
 
 import (
 	"errors"
@@ -15,17 +11,17 @@ import (
 )
 
 const (
-	// MaxSnapshots is how many a VM may have. Those that are kept before a restore, or found after an override, may exceed it.
-	MaxSnapshots = 32
+	// MaxPerVM is how many a VM may have. Those that are kept before a restore, or found after an override, may exceed it.
+	MaxPerVM = 32
 	// maxDeleted is how many deletions are remembered after all holders have carried them out. They are for a host that got the
 	// snapshot, and failed before it could say so.
 	maxDeleted = 32
-	// maxBytes bounds all catalogues together, so that they leave room for the pool's other documents.
-	maxBytes = pool.MaxDocuments / 4
+	// maxCatalogueBytes bounds all catalogues together, so that they leave room for the pool's other documents.
+	maxCatalogueBytes = pool.MaxDocuments / 4
 )
 
-// ErrFull is returned if a catalogue may not grow.
-var ErrFull = errors.New("the pool's log has no room for more snapshots")
+// ErrCatalogueFull is returned if a catalogue may not grow.
+var ErrCatalogueFull = errors.New("the pool's log has no room for more snapshots")
 
 // Catalogue is a VM's document.
 type Catalogue struct {
@@ -62,14 +58,14 @@ type Deletion struct {
 	Pending model.NodeSet `json:"pending,omitempty"` // the holders that have yet to do so
 }
 
-// Key returns that of a VM's catalogue.
-func Key(vm model.VMID) model.DocumentKey {
+// CatalogueKey returns that of a VM's catalogue.
+func CatalogueKey(vm model.VMID) model.DocumentKey {
 	return model.DocumentKey{VM: vm, Number: node.DocumentSnapshots}
 }
 
-// Read returns a VM's catalogue, without the hosts that have left the pool.
-func Read(n *node.Node, vm model.VMID) (c Catalogue) {
-	if past := n.Pool().Past(vm); vm == 0 || !n.Read(Key(vm), &c) || c.Past != past {
+// ReadCatalogue returns a VM's catalogue, without the hosts that have left the pool.
+func ReadCatalogue(n *node.Node, vm model.VMID) (c Catalogue) {
+	if past := n.Pool().Past(vm); vm == 0 || !n.Read(CatalogueKey(vm), &c) || c.Past != past {
 		return Catalogue{Past: past}
 	}
 	for i := range c.Snapshots {
@@ -84,24 +80,24 @@ func Read(n *node.Node, vm model.VMID) (c Catalogue) {
 	return c
 }
 
-// Write returns the command that replaces a VM's catalogue.
-func Write(n *node.Node, vm model.VMID, c Catalogue) (model.Command, error) {
-	command := n.Write(Key(vm), c)
-	growth := len(command.Data) - len(n.Document(Key(vm)).Data)
-	if len(command.Data) > model.MaxDocument || growth > 0 && totalBytes(n)+growth > maxBytes {
-		return model.Command{}, ErrFull
+// WriteCatalogue returns the command that replaces a VM's catalogue.
+func WriteCatalogue(n *node.Node, vm model.VMID, c Catalogue) (model.Command, error) {
+	command := n.Write(CatalogueKey(vm), c)
+	growth := len(command.Data) - len(n.Document(CatalogueKey(vm)).Data)
+	if len(command.Data) > model.MaxDocument || growth > 0 && catalogueBytes(n)+growth > maxCatalogueBytes {
+		return model.Command{}, ErrCatalogueFull
 	}
 	return command, nil
 }
 
 // HasRoom reports whether the log can take another snapshot of a VM. A quarter of each limit is left for what hosts add later.
 func HasRoom(n *node.Node, vm model.VMID) bool {
-	return len(n.Document(Key(vm)).Data) < model.MaxDocument*3/4 && totalBytes(n) < maxBytes*3/4
+	return len(n.Document(CatalogueKey(vm)).Data) < model.MaxDocument*3/4 && catalogueBytes(n) < maxCatalogueBytes*3/4
 }
 
-func totalBytes(n *node.Node) (total int) {
+func catalogueBytes(n *node.Node) (total int) {
 	for _, c := range n.VMs() {
-		total += len(n.Document(Key(c.VM)).Data)
+		total += len(n.Document(CatalogueKey(c.VM)).Data)
 	}
 	return total
 }

@@ -1,4 +1,4 @@
-package snapsync
+package snapshots
 
 import (
 	"bytes"
@@ -25,9 +25,9 @@ const (
 var thinData = bytes.Repeat([]byte("x"), chunk)
 
 // thinHolder has a snapshot "a" of a large disk with one chunk of data, and its checksums.
-func thinHolder(t *testing.T) *Service { return makeThinHolder(t, newService(t)) }
+func thinHolder(t *testing.T) *transferService { return makeThinHolder(t, newService(t)) }
 
-func makeThinHolder(t *testing.T, s *Service) *Service {
+func makeThinHolder(t *testing.T, s *transferService) *transferService {
 	m := snapstore.Manifest{ID: "a", Manifest: archive.Manifest{VM: "db", Disks: []archive.Disk{{Name: "xvda", Size: thinSize}}}}
 	require.NoError(t, s.store.Create(m, func(to []snapstore.Target) error {
 		_, err := to[0].Data.WriteAt(thinData, thinDataAt)
@@ -98,7 +98,7 @@ func TestSnapshotDataThatBecomesAHoleIsDamage(t *testing.T) {
 	s := thinHolder(t)
 	path := fileOf(s, "xvda.raw")
 	require.NoError(t, errors.Join(os.Chmod(path, 0o600), os.Truncate(path, 0), os.Truncate(path, thinSize)))
-	_, err := fetch(t, s, "a")
+	_, err := fetchFrom(t, s, "a")
 	require.ErrorContains(t, err, "damaged")
 
 	c, began := checker(t, s), time.Now()

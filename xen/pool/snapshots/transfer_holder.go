@@ -1,4 +1,4 @@
-package snapsync
+package snapshots
 
 import (
 	"context"
@@ -21,7 +21,7 @@ var (
 type Holder struct{ data, surveys stream }
 
 // Holder returns a snapshot on another host. Unless that is reachable, every call fails at once.
-func (s *Service) Holder(ctx context.Context, host model.NodeID, id string, reachable bool) *Holder {
+func (s *transferService) Holder(ctx context.Context, host model.NodeID, id string, reachable bool) *Holder {
 	over := func(dial dialer) stream {
 		return stream{open: func() (net.Conn, error) {
 			if !reachable {

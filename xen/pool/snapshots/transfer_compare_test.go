@@ -1,4 +1,4 @@
-package snapsync
+package snapshots
 
 import (
 	"bytes"
@@ -21,14 +21,14 @@ import (
 
 var content = append(make([]byte, chunk), bytes.Repeat([]byte("x"), chunk+512)...)
 
-func newService(t testing.TB) *Service {
+func newService(t testing.TB) *transferService {
 	claims, err := claim.Load(t.TempDir(), "member", nil)
 	require.NoError(t, err)
-	return &Service{store: snapstore.New(t.TempDir(), claims, func() error { return nil }), inWindow: new(cluster.Cluster).InWindow}
+	return &transferService{store: snapstore.New(t.TempDir(), claims, func() error { return nil }), inWindow: new(cluster.Cluster).InWindow}
 }
 
 // newHolder returns a host that has content as the snapshot "a", without checksums.
-func newHolder(t testing.TB) *Service {
+func newHolder(t testing.TB) *transferService {
 	s := newService(t)
 	m := snapstore.Manifest{ID: "a", Manifest: archive.Manifest{VM: "db", Disks: []archive.Disk{{Name: "xvda", Size: int64(len(content))}}}}
 	require.NoError(t, s.store.Create(m, func(to []snapstore.Target) error {
@@ -38,26 +38,26 @@ func newHolder(t testing.TB) *Service {
 	return s
 }
 
-func fetch(t *testing.T, holder *Service, id string) (*Service, error) {
+func fetchFrom(t *testing.T, holder *transferService, id string) (*transferService, error) {
 	s := newService(t)
 	s.dial = dialerOf(holder, answer)
 	return s, s.Fetch(t.Context(), nil, id, 1, snapstore.Options{})
 }
 
 func TestFetchWithoutCopy(t *testing.T) {
-	second, err := fetch(t, newHolder(t), "a")
+	second, err := fetchFrom(t, newHolder(t), "a")
 	require.NoError(t, err)
 	path := filepath.Join(second.store.Folder(), "db-a", "xvda.raw")
 	got, err := os.ReadFile(path)
 	require.NoError(t, err)
 	require.True(t, bytes.Equal(content, got))
 
-	_, err = fetch(t, second, "b")
+	_, err = fetchFrom(t, second, "b")
 	require.ErrorContains(t, err, "the other host cannot open the snapshot")
 
 	got[chunk]++
 	require.NoError(t, errors.Join(os.Chmod(path, 0o600), os.WriteFile(path, got, 0)))
-	third, err := fetch(t, second, "a")
+	third, err := fetchFrom(t, second, "a")
 	require.ErrorContains(t, err, "damaged")
 	all, err := third.store.List()
 	require.NoError(t, err)

@@ -1,4 +1,4 @@
-package snapshot
+package view
 
 import (
 	"bytes"
@@ -26,7 +26,7 @@ func (m *memory) ReadAt(b []byte, at int64) (int, error) {
 	return copy(b, m.data[at:]), m.err
 }
 
-func (m *memory) write(s *Snapshot, at, n int64, value byte) {
+func (m *memory) write(s *View, at, n int64, value byte) {
 	s.Preserve(at, n)
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -35,7 +35,7 @@ func (m *memory) write(s *Snapshot, at, n int64, value byte) {
 
 const size = 16*Chunk + 512
 
-func open(t *testing.T, cfg Config) (*Snapshot, *memory) {
+func open(t *testing.T, cfg Config) (*View, *memory) {
 	disk := &memory{data: make([]byte, size)}
 	_, _ = rand.NewChaCha8([32]byte{}).Read(disk.data)
 	clear(disk.data[8*Chunk : 10*Chunk])

@@ -1,48 +1,4 @@
-// Package snapsync stores a snapshot on the host that takes it, and brings it to other hosts. It does not decide when.
-//
-//	holder                                  other host
-//	  manifest ───────────────────────────► clones its own copy, while the guest goes on writing
-//	  write intent since the instant ─────► finds the suspect extents
-//	  compares ◄─────────────────────────── a digest of each chunk in them
-//	  the chunks that differ ─────────────► overwrites them, and commits
-//
-// So the snapshot shares its blocks with the copy on both hosts, and little data crosses the network. A Holder brings single blocks
-// and checksums for repairs. Any goroutine but the loop may use a Service.
-//
-// # One instant
-//
-// P is the primary, S the other home, and the rules are those of docs/dev/protocol.md.
-//
-// As for a backup, P saves each 64 KiB chunk before the guest first overwrites it, and waits until no failover can take the instant back.
-// It then reflinks or copies 4 MiB of the live disk at a time, with the checksums, and replaces the chunks that have been saved. A chunk
-// that is not saved by then cannot have been overwritten.
-//
-// A reflink reads nothing, so damage that nobody has noticed enters the snapshot together with the checksum that exposes it. A known bad
-// block makes the snapshot fail, as does a closed copy that still lacks a sealed checkpoint or part of a restore.
-//
-// # The same on both hosts
-//
-// S clones its own copy later, while writes go on. The hosts then compare a digest of each chunk in the suspect extents (GMAC with a
-// fresh random key), and S fetches those that differ. They skip what is a hole on both.
-//
-// All extents are suspect, unless both copies were in sync in one generation from the
-// instant to the end of that clone, P's copy was not reopened, and no restore was pending. Then these are:
-//
-//   - those in P's write intent at any time since the instant;
-//   - those in S's write intent at any time since its clone began;
-//   - those for which S held writes when its clone began, and those that it could not read.
-//
-// That is enough, because an extent of the clone can differ in only two ways. If it lacks a write from before the instant, P had not yet
-// removed that write's entry (R7), or S still held the write (R6). If it has a later write, S logged that first. Either S still had the
-// entry during the clone, or it had removed it, which it does only after P has removed its own.
-//
-// So that few extents are suspect, P removes the entries that only linger before it takes the instant. Outside the suspect extents the
-// snapshots are only as equal as the copies: unnoticed damage, or what a thin volume shows in discarded blocks, can differ.
-//
-// Where P cannot read a suspect piece, S keeps its own only if the VM has been off since the instant, and P's checksums match. A checksum
-// alone is not enough, because all versions of a block that ends in its own CRC have the same one. A fetched block that another snapshot
-// on S has at the same position is reflinked from there.
-package snapsync
+package snapshots
 
 import (
 	"context"
@@ -77,8 +33,8 @@ type header struct {
 	TellsHoles bool `json:"tellsHoles,omitempty"`
 }
 
-// Service is one host's end.
-type Service struct {
+// transferService is one host's end.
+type transferService struct {
 	store            *snapstore.Store
 	inWindow         func(ctx context.Context, peer model.NodeID, bytes int64, transfer func() error) error
 	dial, dialSurvey dialer
@@ -97,14 +53,14 @@ type taken struct {
 	tracker *volume.Tracker
 }
 
-// New must be called before the node starts.
-func New(c *cluster.Cluster, store *snapstore.Store) *Service {
-	s := &Service{store: store, inWindow: c.InWindow}
+// newTransferService must be called before the node starts.
+func newTransferService(c *cluster.Cluster, store *snapstore.Store) *transferService {
+	s := &transferService{store: store, inWindow: c.InWindow}
 	s.dial, s.dialSurvey = s.register(c, streamName, answer), s.register(c, surveyStreamName, answerSurvey)
 	return s
 }
 
-func (s *Service) register(c *cluster.Cluster, name string, answer answerer) dialer {
+func (s *transferService) register(c *cluster.Cluster, name string, answer answerer) dialer {
 	cluster.HandleStream(c, name, func(_ context.Context, _ model.NodeID, id *string, conn net.Conn) { s.serve(*id, conn, answer) })
 	return func(ctx context.Context, to model.NodeID, id string) (net.Conn, error) {
 		return cluster.OpenStream(ctx, c, to, name, &id)
@@ -112,13 +68,13 @@ func (s *Service) register(c *cluster.Cluster, name string, answer answerer) dia
 }
 
 // Take stores an image as a snapshot.
-func (s *Service) Take(ctx context.Context, image *volume.Image, m snapstore.Manifest, o snapstore.Options) error {
+func (s *transferService) Take(ctx context.Context, image *volume.Image, m snapstore.Manifest, o snapstore.Options) error {
 	s.newest.Store(m.Owner.VM, taken{m.ID, image.Tracker()})
 	return s.store.Create(m, func(to []snapstore.Target) error { return snapstore.Copy(ctx, image, m.Disks, to, o) })
 }
 
 // Fetch stores a snapshot that another host has. local is this host's volume of the VM, or nil. After an error it can be repeated.
-func (s *Service) Fetch(ctx context.Context, local *volume.Volume, id string, from model.NodeID, o snapstore.Options) error {
+func (s *transferService) Fetch(ctx context.Context, local *volume.Volume, id string, from model.NodeID, o snapstore.Options) error {
 	var m snapstore.Manifest
 	if err := s.withStream(ctx, from, id, func(h *header, _ net.Conn) error {
 		m = h.Manifest
@@ -161,7 +117,7 @@ func half(o snapstore.Options, begin uint32) snapstore.Options {
 	return o
 }
 
-func (s *Service) withStream(ctx context.Context, to model.NodeID, id string, use func(*header, net.Conn) error) error {
+func (s *transferService) withStream(ctx context.Context, to model.NodeID, id string, use func(*header, net.Conn) error) error {
 	conn, h, err := connect(ctx, s.dial, to, id)
 	if err != nil {
 		return err
@@ -203,7 +159,7 @@ func (c boundConn) Close() error {
 }
 
 // serve is the holder's end of a stream. The other end reports its failures.
-func (s *Service) serve(id string, conn net.Conn, answer answerer) {
+func (s *transferService) serve(id string, conn net.Conn, answer answerer) {
 	extendDeadline(conn)
 	snapshot, err := s.store.Open(id)
 	if err != nil {

@@ -1,4 +1,4 @@
-package snapsync
+package snapshots
 
 import (
 	"bytes"
@@ -25,13 +25,13 @@ import (
 	"holdfast/xen/testbed/tools"
 )
 
-func serviceIn(t *testing.T, folder string, opener device.Opener) *Service {
+func serviceIn(t *testing.T, folder string, opener device.Opener) *transferService {
 	claims, err := claim.Load(t.TempDir(), "member", opener)
 	require.NoError(t, err)
-	return &Service{store: snapstore.New(folder, claims, func() error { return nil }), inWindow: new(cluster.Cluster).InWindow}
+	return &transferService{store: snapstore.New(folder, claims, func() error { return nil }), inWindow: new(cluster.Cluster).InWindow}
 }
 
-func dialerOf(holder *Service, answer answerer) dialer {
+func dialerOf(holder *transferService, answer answerer) dialer {
 	return func(_ context.Context, _ model.NodeID, id string) (net.Conn, error) {
 		near, far := net.Pipe()
 		go func() {
@@ -43,7 +43,7 @@ func dialerOf(holder *Service, answer answerer) dialer {
 }
 
 // put stores a snapshot without checksums.
-func put(t *testing.T, s *Service, id string, data []byte) {
+func put(t *testing.T, s *transferService, id string, data []byte) {
 	m := snapstore.Manifest{ID: id, Manifest: archive.Manifest{VM: "db", Disks: []archive.Disk{{Name: "xvda", Size: int64(len(data))}}}}
 	require.NoError(t, s.store.Create(m, func(to []snapstore.Target) error {
 		_, err := to[0].Data.WriteAt(data, 0)
@@ -52,33 +52,35 @@ func put(t *testing.T, s *Service, id string, data []byte) {
 }
 
 // checker returns one for the snapshot "a". nil stands for a holder that is unreachable.
-func checker(t *testing.T, s *Service, others ...*Service) *snapstore.Checker {
+func checker(t *testing.T, s *transferService, others ...*transferService) *snapstore.Checker {
 	stored, err := s.store.Open("a")
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, stored.Close()) })
 	c := &snapstore.Checker{Snapshot: stored}
 	for _, other := range others {
-		client := &Service{dial: dialerOf(other, answer), dialSurvey: dialerOf(other, answerSurvey)}
+		client := &transferService{dial: dialerOf(other, answer), dialSurvey: dialerOf(other, answerSurvey)}
 		c.Others = append(c.Others, client.Holder(t.Context(), 1, "a", other != nil))
 	}
 	return c
 }
 
-func summedHolder(t *testing.T) *Service {
+func summedHolder(t *testing.T) *transferService {
 	s := newHolder(t)
 	require.NoError(t, checker(t, s).CompleteSums(t.Context()))
 	return s
 }
 
-func fileOf(s *Service, name string) string { return filepath.Join(s.store.Folder(), "db-a", name) }
+func fileOf(s *transferService, name string) string {
+	return filepath.Join(s.store.Folder(), "db-a", name)
+}
 
-func imageOf(t *testing.T, s *Service) []byte {
+func imageOf(t *testing.T, s *transferService) []byte {
 	data, err := os.ReadFile(fileOf(s, "xvda.raw"))
 	require.NoError(t, err)
 	return data
 }
 
-func rot(t *testing.T, s *Service, name string, at int) {
+func rot(t *testing.T, s *transferService, name string, at int) {
 	path := fileOf(s, name)
 	data, err := os.ReadFile(path)
 	require.NoError(t, err)
@@ -86,7 +88,7 @@ func rot(t *testing.T, s *Service, name string, at int) {
 	require.NoError(t, errors.Join(os.Chmod(path, 0o600), os.WriteFile(path, data, 0), os.Chmod(path, 0o400)))
 }
 
-func requireIntact(t *testing.T, s *Service) {
+func requireIntact(t *testing.T, s *transferService) {
 	t.Helper()
 	require.True(t, s.store.Health("a").Intact())
 	require.NoError(t, checker(t, s).Verify(t.Context()))
@@ -188,7 +190,7 @@ func TestVersionsWithoutChecksumsAreBothKept(t *testing.T) {
 	a, b := newHolder(t), newHolder(t)
 	rot(t, a, "xvda.raw", chunk)
 	other := imageOf(t, a)
-	for _, pair := range [][2]*Service{{a, b}, {b, a}, {a, nil}, {a, b}} {
+	for _, pair := range [][2]*transferService{{a, b}, {b, a}, {a, nil}, {a, b}} {
 		require.NoError(t, checker(t, pair[0], pair[1]).Verify(t.Context()))
 		require.Equal(t, []int{0}, pair[0].store.Health("a").Differing)
 	}

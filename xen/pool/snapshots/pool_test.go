@@ -1,4 +1,4 @@
-package snapsync_test
+package snapshots_test
 
 import (
 	"bytes"

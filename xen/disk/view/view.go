@@ -1,14 +1,14 @@
-// Package snapshot is a view of a disk as it was at one instant, while writes to the disk go on.
+// Package view shows a disk as it was at one instant, while writes to the disk go on.
 //
 //	writer ─► Preserve ─► the disk        the old data is copied to the spill file before it is overwritten
 //	reader ◄─ ReadAt ◄─── the spill file if it has the chunk, and otherwise the disk
 //	          WriteAt ──► the spill file  an optional overlay: the disk never sees these writes
 //
-// The disk's writers come first. If the old data cannot be saved, the snapshot fails and their writes go ahead; they never wait for
-// a reader. A snapshot does not outlive its process: the spill file has no name, so nothing is left behind after a crash.
+// The disk's writers come first. If the old data cannot be saved, the view fails and their writes go ahead; they never wait for
+// a reader. A view does not outlive its process: the spill file has no name, so nothing is left behind after a crash.
 //
-// A Snapshot owns its state, and all its methods may be called from any goroutine. It never writes to the disk.
-package snapshot
+// A View owns its state, and all its methods may be called from any goroutine. It never writes to the disk.
+package view
 
 import (
 	"errors"
@@ -30,7 +30,7 @@ var (
 	ErrClosed = errors.New("the snapshot is closed")
 )
 
-// Config describes a snapshot.
+// Config describes a view.
 type Config struct {
 	// Disk is read in whole chunks by Preserve, and as the caller asks by ReadAt. Size is its length in bytes.
 	Disk io.ReaderAt
@@ -47,8 +47,8 @@ type Config struct {
 	Timeout time.Duration
 }
 
-// Snapshot is the view. It implements device.Device.
-type Snapshot struct {
+// View implements device.Device.
+type View struct {
 	cfg    Config
 	spill  *spill
 	failed chan struct{}
@@ -60,22 +60,22 @@ type Snapshot struct {
 	saving   map[int64]chan struct{} // chunks on their way to the spill file; the channel is closed when they are there
 }
 
-// New returns a snapshot. Its instant is the one from which on every write to the disk is preceded by Preserve. Writes that began
+// New returns a view. Its instant is the one from which on every write to the disk is preceded by Preserve. Writes that began
 // earlier must have ended before the first ReadAt or WriteAt.
-func New(cfg Config) (*Snapshot, error) {
+func New(cfg Config) (*View, error) {
 	spill, err := newSpill(&cfg)
 	if err != nil {
 		return nil, fmt.Errorf("create the snapshot's spill file: %w", err)
 	}
 	chunks := (cfg.Size + Chunk - 1) / Chunk
-	return &Snapshot{
+	return &View{
 		cfg: cfg, spill: spill, failed: make(chan struct{}),
 		saved: newBitmap(chunks), released: newBitmap(chunks), saving: map[int64]chan struct{}{},
 	}, nil
 }
 
-// Preserve must be called before n bytes of the disk are written or discarded. It does nothing on a nil or failed snapshot.
-func (s *Snapshot) Preserve(at, n int64) {
+// Preserve must be called before n bytes of the disk are written or discarded. It does nothing on a nil or failed view.
+func (s *View) Preserve(at, n int64) {
 	if s == nil {
 		return
 	}
@@ -85,7 +85,7 @@ func (s *Snapshot) Preserve(at, n int64) {
 }
 
 // Needs reports whether Preserve would have to save any of a range.
-func (s *Snapshot) Needs(at, n int64) bool {
+func (s *View) Needs(at, n int64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for chunk := at / Chunk; s.err == nil && chunk*Chunk < min(at+n, s.cfg.Size); chunk++ {
@@ -96,8 +96,8 @@ func (s *Snapshot) Needs(at, n int64) bool {
 	return false
 }
 
-// save returns when a chunk is in the spill file, is not needed, or the snapshot has failed.
-func (s *Snapshot) save(chunk int64) {
+// save returns when a chunk is in the spill file, is not needed, or the view has failed.
+func (s *View) save(chunk int64) {
 	s.mu.Lock()
 	done, begun := s.saving[chunk]
 	needed := !s.saved.has(chunk) && !s.released.has(chunk)
@@ -123,7 +123,7 @@ func (s *Snapshot) save(chunk int64) {
 	close(done)
 }
 
-func (s *Snapshot) copyToSpill(chunk int64) error {
+func (s *View) copyToSpill(chunk int64) error {
 	old := make([]byte, min(Chunk, s.cfg.Size-chunk*Chunk))
 	if _, err := s.cfg.Disk.ReadAt(old, chunk*Chunk); err != nil {
 		return fmt.Errorf("read the data that is about to be overwritten: %w", err)
@@ -133,7 +133,7 @@ func (s *Snapshot) copyToSpill(chunk int64) error {
 
 // ReadAt reads the view. It takes no lock that a writer needs: it reads the disk first, and then replaces the chunks that have been
 // saved. A chunk that is not saved by then cannot have been overwritten.
-func (s *Snapshot) ReadAt(b []byte, at int64) (int, error) {
+func (s *View) ReadAt(b []byte, at int64) (int, error) {
 	if err := s.check(at, len(b)); err != nil {
 		return 0, err
 	}
@@ -161,7 +161,7 @@ func (s *Snapshot) ReadAt(b []byte, at int64) (int, error) {
 }
 
 // WriteAt writes to the overlay. Only ReadAt sees the data.
-func (s *Snapshot) WriteAt(b []byte, at int64) (int, error) {
+func (s *View) WriteAt(b []byte, at int64) (int, error) {
 	if err := s.check(at, len(b)); err != nil {
 		return 0, err
 	}
@@ -178,7 +178,7 @@ func (s *Snapshot) WriteAt(b []byte, at int64) (int, error) {
 }
 
 // Release says that a range will not be used again. The chunks that lie wholly in it are no longer saved, and their space is freed.
-func (s *Snapshot) Release(at, n int64) {
+func (s *View) Release(at, n int64) {
 	end := at + n
 	if end >= s.cfg.Size {
 		end = s.cfg.Size + Chunk - 1
@@ -195,7 +195,7 @@ func (s *Snapshot) Release(at, n int64) {
 }
 
 // Untouched reports whether nothing in a range has been preserved or written, so that the view is what the disk had until now.
-func (s *Snapshot) Untouched(at, n int64) bool {
+func (s *View) Untouched(at, n int64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for chunk := at / Chunk; chunk*Chunk < min(at+n, s.cfg.Size); chunk++ {
@@ -206,7 +206,7 @@ func (s *Snapshot) Untouched(at, n int64) bool {
 	return s.err == nil
 }
 
-func (s *Snapshot) allSaved(at, end int64) bool {
+func (s *View) allSaved(at, end int64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for chunk := at / Chunk; chunk*Chunk < end; chunk++ {
@@ -218,7 +218,7 @@ func (s *Snapshot) allSaved(at, end int64) bool {
 }
 
 // check returns why a range cannot be used.
-func (s *Snapshot) check(at int64, n int) error {
+func (s *View) check(at int64, n int) error {
 	if at < 0 || at > s.cfg.Size-int64(n) {
 		return fmt.Errorf("%d bytes at %d are outside the snapshot of %d bytes", n, at, s.cfg.Size)
 	}
@@ -232,8 +232,8 @@ func (s *Snapshot) check(at int64, n int) error {
 	return s.err
 }
 
-// Fail makes the snapshot unusable. The first reason counts. It never waits, and does nothing on a nil snapshot.
-func (s *Snapshot) Fail(why error) {
+// Fail makes the view unusable. The first reason counts. It never waits, and does nothing on a nil view.
+func (s *View) Fail(why error) {
 	if s == nil {
 		return
 	}
@@ -245,27 +245,27 @@ func (s *Snapshot) Fail(why error) {
 	}
 }
 
-// Err returns why the snapshot has failed, or nil.
-func (s *Snapshot) Err() error {
+// Err returns why the view has failed, or nil.
+func (s *View) Err() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.err
 }
 
-// Failed returns a channel that is closed when the snapshot fails or is closed. Its owner should close it then, to free the space.
-func (s *Snapshot) Failed() <-chan struct{} { return s.failed }
+// Failed returns a channel that is closed when the view fails or is closed. Its owner should close it then, to free the space.
+func (s *View) Failed() <-chan struct{} { return s.failed }
 
 // Spilled returns how many bytes the spill file holds.
-func (s *Snapshot) Spilled() int64 { return s.spill.size() }
+func (s *View) Spilled() int64 { return s.spill.size() }
 
 // Size returns Config.Size.
-func (s *Snapshot) Size() int64 { return s.cfg.Size }
+func (s *View) Size() int64 { return s.cfg.Size }
 
-// Sync only reports whether the snapshot has failed. The overlay does not survive a crash, so there is nothing to make durable.
-func (s *Snapshot) Sync() error { return s.Err() }
+// Sync only reports whether the view has failed. The overlay does not survive a crash, so there is nothing to make durable.
+func (s *View) Sync() error { return s.Err() }
 
 // Close frees the spill file. The disk stays open.
-func (s *Snapshot) Close() error {
+func (s *View) Close() error {
 	s.Fail(ErrClosed)
 	return s.spill.close()
 }
