@@ -1,7 +1,6 @@
 package daemon_test
 
 import (
-	"context"
 	"errors"
 	"log/slog"
 	"os"
@@ -15,6 +14,7 @@ import (
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon"
 	"holdfast/xen/member"
+	"holdfast/xen/testbed/launch"
 	"holdfast/xen/testbed/memory"
 )
 
@@ -33,11 +33,12 @@ func TestStoredByEarlierReleases(t *testing.T) {
 			require.Equal(t, "plant", identity.Pool)
 			cfg := daemon.NewConfig(identity, [model.NumLinks]string{model.LinkManagement: "127.0.0.1:0"})
 			cfg.State, cfg.Log, cfg.Hypervisor = folder, slog.New(slog.DiscardHandler), new(memory.Network).NewHost()
-			ctx, cancel := context.WithCancelCause(t.Context())
+			process := launch.New(t.Context())
+			ctx := process.Context()
 			enough := errors.New("enough seen")
 			cfg.Started = func(d *daemon.Daemon) {
 				go func() {
-					defer cancel(enough)
+					defer process.Cancel(enough)
 					s, err := d.Operators().Status(ctx)
 					if err != nil {
 						t.Error(err)
@@ -58,7 +59,8 @@ func TestStoredByEarlierReleases(t *testing.T) {
 					assert.Equal(t, []string{"a host", "b host", "w witness"}, members)
 				}()
 			}
-			require.ErrorIs(t, daemon.Run(ctx, cfg), enough)
+			process.Start(cfg)
+			require.ErrorIs(t, process.Wait(), enough)
 		})
 	}
 }

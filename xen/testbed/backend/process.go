@@ -14,6 +14,7 @@ import (
 	"holdfast/scenarios"
 	"holdfast/xen/api"
 	"holdfast/xen/daemon"
+	"holdfast/xen/testbed/launch"
 	"holdfast/xen/testbed/machine"
 	"holdfast/xen/testbed/memnet"
 )
@@ -47,12 +48,15 @@ type controls struct {
 
 func (m *member) newProcess() *process {
 	p := &process{member: m, system: m.machine.StartProcess(), stack: m.host.NewStack()}
-	p.ctx, p.cancel = context.WithCancelCause(m.pool.ctx)
-	cfg := p.config()
-	m.pool.goroutines.Go(func() {
-		err := daemon.Run(p.ctx, cfg)
+	run := launch.New(m.pool.ctx)
+	p.ctx, p.cancel = run.Context(), run.Cancel
+	run.Ended = func(err error) {
+		defer m.pool.goroutines.Done()
 		m.pool.after(0, func() { m.exited(p, err) })
-	})
+	}
+	cfg := p.config()
+	m.pool.goroutines.Add(1)
+	run.Start(cfg)
 	return p
 }
 

@@ -18,6 +18,7 @@ import (
 	"holdfast/xen/api"
 	"holdfast/xen/daemon"
 	"holdfast/xen/member"
+	"holdfast/xen/testbed/launch"
 	"holdfast/xen/testbed/memory"
 )
 
@@ -77,9 +78,9 @@ func TestMain(m *testing.M) {
 
 // run runs the daemon until the process is killed or its input is closed.
 func (s *setup) run() error {
-	ctx, stop := context.WithCancelCause(context.Background())
-	defer stop(nil)
-	identity, err := s.identity(ctx)
+	process := launch.New(context.Background())
+	defer process.Cancel(nil)
+	identity, err := s.identity(process.Context())
 	if err != nil {
 		return err
 	}
@@ -99,15 +100,15 @@ func (s *setup) run() error {
 	if s.Redirect != nil {
 		redirect(&cfg, s)
 	}
-	cfg.Started = func(d *daemon.Daemon) {
-		if _, err := api.Listen(filepath.Join(s.Sockets, "api"), d.Operators(), cfg.Log); err != nil {
-			stop(err)
-			return
-		}
-		fmt.Println("ready")
-		go func() { stop(serveCounts(ctx, guests)) }()
+	process.Listen = func(operators api.Member) (*api.Server, error) {
+		return api.Listen(filepath.Join(s.Sockets, "api"), operators, cfg.Log)
 	}
-	return daemon.Run(ctx, cfg)
+	cfg.Started = func(*daemon.Daemon) {
+		fmt.Println("ready")
+		go func() { process.Cancel(serveCounts(process.Context(), guests)) }()
+	}
+	process.Start(cfg)
+	return process.Wait()
 }
 
 // identity reads who the member is. At its first start it founds the pool or joins it, as holdfast init and join do.

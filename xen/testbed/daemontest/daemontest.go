@@ -14,7 +14,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -30,6 +29,7 @@ import (
 	"holdfast/xen/member"
 	"holdfast/xen/member/link"
 	"holdfast/xen/testbed/freeport"
+	"holdfast/xen/testbed/launch"
 	"holdfast/xen/testbed/memory"
 )
 
@@ -113,10 +113,8 @@ type Member struct {
 	folder    string
 	identity  *member.Identity
 	addresses [model.NumLinks]string
-	stop      context.CancelCauseFunc
-	done      chan error
-	served    sync.WaitGroup // the socket for operators: its end takes the path away, also from the next life
-	process   *process       // nil: the daemon runs in the test's own
+	running   *launch.Process // nil while the member is stopped, and if it has a process of its own
+	process   *process        // nil: the daemon runs in the test's own
 
 	configFile string // see Install
 }
@@ -185,7 +183,7 @@ func (p *Pool) invite(role, name string) *member.Token {
 	t := p.A.t
 	t.Helper()
 	asked := p.A
-	if asked.stop == nil && asked.process == nil {
+	if asked.running == nil && asked.process == nil {
 		asked = p.B
 	}
 	answer, err := Client(asked.Socket).Invite(context.Background(), connect.NewRequest(&v1.InviteRequest{Role: role, Name: name}))
@@ -297,34 +295,31 @@ func (m *Member) Start() {
 		m.process.start(m)
 		return
 	}
-	select {
-	case <-m.begin():
-	case err := <-m.done:
-		require.NoError(m.t, err, "the daemon did not start")
-	}
+	m.begin()
+	require.NoError(m.t, m.running.Ready(), "the daemon did not start")
 }
 
 // Fails starts a daemon that cannot start, and returns why.
 func (m *Member) Fails() error {
 	m.t.Helper()
+	m.begin()
+	process, result := m.running, make(chan error, 1)
+	go func() { result <- process.Ready() }()
 	select {
-	case <-m.begin():
-		require.Fail(m.t, "the daemon takes orders")
 	case <-time.After(20 * time.Second):
 		require.Fail(m.t, "the daemon neither starts nor ends")
-	case err := <-m.done:
-		m.stop(err)
-		m.stop = nil
+		return nil
+	case err := <-result:
+		require.Error(m.t, err, "the daemon takes orders")
+		m.running = nil
 		return err
 	}
-	return nil
 }
 
-// begin starts a daemon in this process. ready is closed when it takes commands.
-func (m *Member) begin() (ready chan struct{}) {
-	ctx, stop := context.WithCancelCause(context.Background())
-	m.stop, m.done = stop, make(chan error, 1)
-	ready = make(chan struct{})
+// begin starts a daemon in this process.
+func (m *Member) begin() {
+	m.running = launch.New(context.Background())
+	ctx := m.running.Context()
 	cfg := m.config()
 	cfg.Boot, cfg.Quiet, cfg.Hooks = m.Boot, m.Quiet, m.Hooks
 	cfg.Version, cfg.Installed, cfg.Restart, cfg.Reset = m.Version, m.Installed, m.Restart, m.Reset
@@ -342,12 +337,9 @@ func (m *Member) begin() (ready chan struct{}) {
 	if m.Clock != nil {
 		cfg.Clock = m.Clock
 	}
-	m.serve(ctx, &cfg, stop, func(d *daemon.Daemon) {
-		m.Monitor, m.Daemon = d.Monitor(), d
-		close(ready)
-	})
-	go func() { m.done <- daemon.Run(ctx, cfg) }()
-	return ready
+	cfg.Started = func(d *daemon.Daemon) { m.Monitor, m.Daemon = d.Monitor(), d }
+	m.running.Listen = m.listener(cfg.Log)
+	m.running.Start(cfg)
 }
 
 type hostWithPorts struct {
@@ -379,34 +371,18 @@ func (m *Member) config() daemon.Config {
 	return cfg
 }
 
-// serve lets operators reach the daemon as soon as it takes commands.
-func (m *Member) serve(ctx context.Context, cfg *daemon.Config, stop context.CancelCauseFunc, ready func(*daemon.Daemon)) {
-	log := cfg.Log
-	cfg.Started = func(d *daemon.Daemon) {
-		server, err := m.listen(d.Operators(), log)
-		if err != nil {
-			stop(err)
-			return
+// listener returns the function that serves the operators' API. In memory, every client is root.
+func (m *Member) listener(log *slog.Logger) func(api.Member) (*api.Server, error) {
+	return func(operators api.Member) (*api.Server, error) {
+		if m.loopback == nil {
+			return api.Listen(m.Socket, operators, log)
 		}
-		m.served.Add(1)
-		context.AfterFunc(ctx, func() {
-			defer m.served.Done()
-			_ = server.Close()
-		})
-		ready(d)
+		l, err := m.loopback.listenSocket(m.Socket)
+		if err != nil {
+			return nil, err
+		}
+		return api.Serve(l, operators, log, func(net.Conn) (api.Principal, error) { return api.Principal{Name: "root", Role: api.Admin}, nil }), nil
 	}
-}
-
-// listen serves the operators' API. In memory, every client is root.
-func (m *Member) listen(operators api.Member, log *slog.Logger) (*api.Server, error) {
-	if m.loopback == nil {
-		return api.Listen(m.Socket, operators, log)
-	}
-	l, err := m.loopback.listenSocket(m.Socket)
-	if err != nil {
-		return nil, err
-	}
-	return api.Serve(l, operators, log, func(net.Conn) (api.Principal, error) { return api.Principal{Name: "root", Role: api.Admin}, nil }), nil
 }
 
 var errStopped = errors.New("stopped by the test")
@@ -417,23 +393,19 @@ func (m *Member) Stop() {
 		m.process.end(m, os.Interrupt)
 		return
 	}
-	if m.stop == nil {
+	if m.running == nil {
 		return
 	}
-	m.stop(errStopped)
-	if err := <-m.done; !errors.Is(err, errStopped) {
+	if err := m.running.Stop(errStopped); !errors.Is(err, errStopped) {
 		m.t.Errorf("the daemon of %s ended by itself: %v", m.identity.Name, err)
 	}
-	m.served.Wait()
-	m.stop = nil
+	m.running = nil
 }
 
 // Ended waits until the daemon has ended by itself, and returns why.
 func (m *Member) Ended() error {
-	err := <-m.done
-	m.stop(err)
-	m.served.Wait()
-	m.stop = nil
+	err := m.running.Wait()
+	m.running = nil
 	return err
 }
 

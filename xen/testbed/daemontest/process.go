@@ -26,6 +26,7 @@ import (
 	"holdfast/xen/daemon"
 	"holdfast/xen/disk/device/devicetest"
 	"holdfast/xen/member"
+	"holdfast/xen/testbed/launch"
 	"holdfast/xen/testbed/slownet"
 )
 
@@ -134,7 +135,8 @@ func MainWith(configure func(*daemon.Config)) {
 
 // run is the life of a member's process.
 func (s *setup) run(configure func(*daemon.Config)) error {
-	ctx, stop := context.WithCancelCause(context.Background())
+	process := launch.New(context.Background())
+	ctx, stop := process.Context(), process.Cancel
 	faults, meter := &faults{}, &meter{lag: s.Lag}
 	m := &Member{folder: s.Folder, Socket: s.Socket, identity: s.Identity, addresses: s.Addresses}
 	shelf := devicetest.New(s.Seed)
@@ -158,7 +160,8 @@ func (s *setup) run(configure func(*daemon.Config)) error {
 		cfg.Hypervisor = meter.network.NewHost()
 	}
 	configure(&cfg)
-	m.serve(ctx, &cfg, stop, func(*daemon.Daemon) { fmt.Println("ready") })
+	process.Listen = m.listener(cfg.Log)
+	cfg.Started = func(*daemon.Daemon) { fmt.Println("ready") }
 	go func() {
 		for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
 			if !meter.answer(ctx, lines.Text()) {
@@ -174,7 +177,8 @@ func (s *setup) run(configure func(*daemon.Config)) error {
 		stop(errStopped)
 	}()
 	daemon.BoundGarbage()
-	if err := daemon.Run(ctx, cfg); !errors.Is(err, errStopped) {
+	process.Start(cfg)
+	if err := process.Wait(); !errors.Is(err, errStopped) {
 		return err
 	}
 	shelf.SyncAll()

@@ -17,6 +17,7 @@ import (
 	"holdfast/xen/api"
 	"holdfast/xen/daemon"
 	"holdfast/xen/member"
+	"holdfast/xen/testbed/launch"
 	"holdfast/xen/testbed/slownet"
 )
 
@@ -93,13 +94,13 @@ func (m *Member) Start(s Setup, _ *None) (err error) {
 	if err != nil {
 		return err
 	}
-	started := make(chan error)
-	cfg.Started = func(d *daemon.Daemon) {
-		_, err := api.Listen(socketIn(s.Folder), d.Operators(), cfg.Log)
-		started <- err
+	process := launch.New(context.Background())
+	process.Listen = func(operators api.Member) (*api.Server, error) {
+		return api.Listen(socketIn(s.Folder), operators, cfg.Log)
 	}
-	go func() { exitOn(daemon.Run(context.Background(), cfg)) }()
-	return <-started
+	process.Ended = exitOn
+	process.Start(cfg)
+	return process.Ready()
 }
 
 // Rewrite has all guests change their pages and start their clients. With busy they go on after each checkpoint.

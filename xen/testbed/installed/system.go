@@ -13,6 +13,7 @@ import (
 	"holdfast/xen/daemon"
 	"holdfast/xen/member"
 	"holdfast/xen/member/cabling"
+	"holdfast/xen/testbed/launch"
 )
 
 // system implements setup.System.
@@ -75,21 +76,16 @@ func (s system) StartDaemon(context.Context) error {
 	if err != nil {
 		return err
 	}
-	started, ended := make(chan *daemon.Daemon, 1), make(chan error, 1)
-	cfg.Started = func(d *daemon.Daemon) { started <- d }
-	stop := background(func(ctx context.Context) { ended <- daemon.Run(ctx, cfg) })
-	select {
-	case err := <-ended:
-		stop()
-		return errors.Join(err, listener.Close())
-	case d := <-started:
-		server := api.Serve(listener, d.Operators(), cfg.Log, func(net.Conn) (api.Principal, error) { return api.Principal{Name: "root", Role: api.Admin}, nil })
-		s.stopDaemon = func() {
-			_, _ = server.Close(), listener.Close()
-			stop()
-		}
-		return nil
+	process := launch.New(context.Background())
+	process.Listen = func(operators api.Member) (*api.Server, error) {
+		return api.Serve(listener, operators, cfg.Log, func(net.Conn) (api.Principal, error) { return api.Principal{Name: "root", Role: api.Admin}, nil }), nil
 	}
+	process.Start(cfg)
+	if err := process.Ready(); err != nil {
+		return errors.Join(err, listener.Close())
+	}
+	s.stopDaemon = func() { _, _ = process.Stop(nil), listener.Close() }
+	return nil
 }
 
 func (s system) RestartDaemon(ctx context.Context) error {

@@ -20,6 +20,7 @@ import (
 	"holdfast/xen/daemon"
 	"holdfast/xen/member"
 	"holdfast/xen/testbed/fakehelper"
+	"holdfast/xen/testbed/launch"
 	"holdfast/xen/testbed/memnet"
 )
 
@@ -60,13 +61,10 @@ type Member struct {
 
 // process is one run of a member's daemon.
 type process struct {
-	ctx     context.Context // ends with the daemon
-	stop    context.CancelFunc
-	ended   chan error
-	sockets *memnet.Stack
-	daemon  *daemon.Daemon
-	api     *api.Server
-	handler http.Handler
+	*launch.Process // its context ends with the daemon
+	sockets         *memnet.Stack
+	daemon          *daemon.Daemon
+	handler         http.Handler
 }
 
 func newMember(p *Pool, plan machine) (m *Member, err error) {
@@ -125,28 +123,22 @@ func (m *Member) powerOn() error {
 			return err
 		}
 	}
-	r := &process{ended: make(chan error, 1), sockets: m.network.NewStack()}
-	r.ctx, r.stop = context.WithCancel(context.Background())
-	started := make(chan *daemon.Daemon, 1)
+	r := &process{Process: launch.New(context.Background()), sockets: m.network.NewStack()}
 	cfg := m.config(r.sockets)
-	cfg.Started = func(d *daemon.Daemon) { started <- d }
-	go func() {
-		r.ended <- daemon.Run(r.ctx, cfg)
-		r.stop()
-	}()
-	select {
-	case r.daemon = <-started:
-	case err := <-r.ended:
+	cfg.Started = func(d *daemon.Daemon) { r.daemon = d }
+	r.Ended = func(error) { r.Cancel(nil) }
+	r.Listen = func(operators api.Member) (*api.Server, error) {
+		listener, err := net.Listen("unix", m.Socket())
+		if err != nil {
+			return nil, fmt.Errorf("%w; if the path is too long, set TMPDIR to a shorter one", err)
+		}
+		return api.Serve(listener, operators, cfg.Log, func(net.Conn) (api.Principal, error) { return visitor, nil }), nil
+	}
+	r.Start(cfg)
+	if err := r.Ready(); err != nil {
 		r.sockets.Close()
 		return fmt.Errorf("start the daemon of %s: %w", m.name, err)
 	}
-	listener, err := net.Listen("unix", m.Socket())
-	if err != nil {
-		r.end()
-		return fmt.Errorf("%w; if the path is too long, set TMPDIR to a shorter one", err)
-	}
-	r.api = api.Serve(listener, r.daemon.Operators(), cfg.Log, func(net.Conn) (api.Principal, error) { return visitor, nil })
-	context.AfterFunc(r.ctx, func() { _ = r.api.Close() })
 	r.handler = m.handler(r.daemon)
 	m.running.Store(r)
 	return nil
@@ -187,9 +179,5 @@ func (m *Member) powerOff() {
 
 func (r *process) end() {
 	r.sockets.Drop()
-	r.stop()
-	if r.api != nil {
-		_ = r.api.Close() // frees the socket's path before the next boot
-	}
-	<-r.ended
+	_ = r.Stop(nil)
 }

@@ -47,9 +47,9 @@ func (r *process) serve(w http.ResponseWriter, request *http.Request) {
 	}
 	ctx, cancel := context.WithCancel(request.Context())
 	defer cancel()
-	defer context.AfterFunc(r.ctx, cancel)()
+	defer context.AfterFunc(r.Context(), cancel)()
 	r.handler.ServeHTTP(w, request.WithContext(ctx))
-	if r.ctx.Err() != nil && !strings.HasPrefix(request.URL.Path, simulatorPath) { // the simulator still confirms the power cut
+	if r.Context().Err() != nil && !strings.HasPrefix(request.URL.Path, simulatorPath) { // the simulator still confirms the power cut
 		panic(http.ErrAbortHandler)
 	}
 }
