@@ -24,7 +24,7 @@ var parts = []string{"core", "vm", "pool", "web", "observe", "ops"}
 // restricted are packages that only some of those layers or their packages may import, with the reason.
 var restricted = map[string]struct{ to, because string }{
 	"holdfast/xen/dom0":             {"", "the parts reach Xen through package hypervisor"},
-	"holdfast/xen/dom0/kernel":      {"", "disks are attached through volume.Attacher"},
+	"holdfast/xen/dom0/kernel":      {"", "disks are attached through hypervisor.Attacher"},
 	"holdfast/xen/network/plug":     {"", "guests' traffic is controlled through guestnet.Network"},
 	"holdfast/xen/hypervisor/xlcfg": {"vm/guestconfig", "the others must work with any toolstack"},
 	"holdfast/xen/disk/nbd":         {"vm/volume vm/sharedstorage", "they alone serve disks"},

@@ -179,7 +179,7 @@ func (p places) work(ctx context.Context, c member.Config, log *slog.Logger) err
 		if inDom0() && underSystemd() {
 			cfg.PowerOff = powerOffHost
 		}
-		cfg.Disks = daemon.Disks{Folder: c.Disks.Folder, Way: kernel.Way{}}
+		cfg.Disks = daemon.Disks{Folder: c.Disks.Folder, Attacher: kernel.Attacher{}}
 	}
 	cfg.Started = func(d *daemon.Daemon) {
 		server, err := api.Listen(filepath.Join(p.run, member.Socket), d.Operators(), log)

@@ -53,7 +53,7 @@ func requireStored(t *testing.T, path string, at int, want []byte) {
 // volatilePool is a pool whose hosts lose what was not flushed when their power is cut, and whose host a has storage with such properties.
 func volatilePool(t *testing.T, properties hypervisor.DiskProperties) (p *daemontest.Pool, a, b *devicetest.Shelf) {
 	p, a, b = daemontest.Start(t), devicetest.New(1), devicetest.New(2)
-	restartWith(p.A, func() { p.A.Devices, p.A.Way = a, newDescribedWay(properties) })
+	restartWith(p.A, func() { p.A.Devices, p.A.Attacher = a, newDescribedWay(properties) })
 	restartWith(p.B, func() { p.B.Devices = b })
 	return p, a, b
 }
@@ -67,7 +67,7 @@ func TestWriteThroughSurvivesPowerLoss(t *testing.T) {
 			p.A.ProtectDisk("db", level, 1<<20)
 			p.A.Await(oneRedundantVM)
 			p.A.Stop() // the next daemon knows it from the pool's log
-			p.A.Way = describedWay{p.A.Way.(describedWay).notedWay, hypervisor.DiskProperties{SectorSize: 512}}
+			p.A.Attacher = describedWay{p.A.Attacher.(describedWay).notedWay, hypervisor.DiskProperties{SectorSize: 512}}
 			p.A.Start()
 			c, written := dialDisk(t, p.A), bytes.Repeat([]byte("commit"), 1<<14)
 			require.NoError(t, c.Write(0, make([]byte, 512)))
@@ -135,7 +135,7 @@ func TestSectorSizeFollowsTheGuest(t *testing.T) {
 
 func testSectorSizeFollowsTheGuest(t *testing.T) {
 	p := daemontest.Start(t)
-	restartWith(p.A, func() { p.A.Way = newDescribedWay(hypervisor.DiskProperties{SectorSize: 4096}) })
+	restartWith(p.A, func() { p.A.Attacher = newDescribedWay(hypervisor.DiskProperties{SectorSize: 4096}) })
 	p.A.ProtectDisk("db", "ha", 1<<20)
 	p.A.Await(oneRedundantVM)
 	require.Contains(t, p.A.Grow("db", "xvda", 2<<20+512), "has sectors of 4096 bytes")

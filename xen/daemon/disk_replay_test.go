@@ -14,8 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon"
 	"holdfast/xen/disk/device"
+	"holdfast/xen/hypervisor"
 	"holdfast/xen/testbed/daemontest"
 )
 
@@ -94,11 +94,11 @@ func testHalfDoneWriteIsReplayed(t *testing.T) {
 
 // staleCacheWay cannot invalidate dom0's cache of a disk at the first attempt.
 type staleCacheWay struct {
-	daemon.DiskWay
+	hypervisor.Attacher
 	attempts atomic.Int32
 }
 
-func (w *staleCacheWay) Refresh(string) error {
+func (w *staleCacheWay) Invalidate(hypervisor.ServedDisk) error {
 	if w.attempts.Add(1) == 1 {
 		return errors.New("the cache is busy")
 	}
@@ -111,8 +111,8 @@ func TestNoFailoverOntoStaleCache(t *testing.T) {
 	for _, level := range []string{"ha", "ft"} {
 		daemontest.RunVirtual(t, level, func(t *testing.T) {
 			p := daemontest.Start(t)
-			way := &staleCacheWay{DiskWay: &notedWay{devices: map[string]bool{}}}
-			restartWith(p.B, func() { p.B.Way = way })
+			way := &staleCacheWay{Attacher: &notedWay{devices: map[string]bool{}}}
+			restartWith(p.B, func() { p.B.Attacher = way })
 			p.A.ProtectDisk("db", level, 1<<20)
 			p.W.Await(oneRedundantVM)
 			p.A.PowerOff()

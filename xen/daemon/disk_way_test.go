@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/hypervisor"
 	"holdfast/xen/testbed/daemontest"
 )
 
@@ -32,7 +33,7 @@ type notedWay struct {
 func noteWay(m *daemontest.Member) *notedWay {
 	w := &notedWay{devices: map[string]bool{}, stepped: map[string]bool{}, led: map[string]bool{}}
 	m.Stop()
-	m.Way = w
+	m.Attacher = w
 	m.Start()
 	m.Await(func(s *v1.StatusResponse) bool { return s.Redundant })
 	return w
@@ -64,28 +65,28 @@ func (w *notedWay) told() []string {
 	return asked
 }
 
-func (w *notedWay) Attach(name, _ string, _ int64, _ bool) (string, error) {
-	w.note("attach", name)
+func (w *notedWay) Attach(d hypervisor.ServedDisk, _ bool) (string, error) {
+	w.note("attach", d.Name)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.devices[name] = true
-	return "/dev/of/" + name, nil
+	w.devices[d.Name] = true
+	return "/dev/of/" + d.Name, nil
 }
 
-func (w *notedWay) Grow(name, _ string, _ int64) error {
-	w.note("grow", name)
+func (w *notedWay) Resize(d hypervisor.ServedDisk) error {
+	w.note("grow", d.Name)
 	return nil
 }
 
-func (w *notedWay) Refresh(string) error { return nil }
+func (w *notedWay) Invalidate(hypervisor.ServedDisk) error { return nil }
 
-func (w *notedWay) Detach(name string) error {
-	if w.has(name) {
-		w.note("detach", name)
+func (w *notedWay) Detach(d hypervisor.ServedDisk) error {
+	if w.has(d.Name) {
+		w.note("detach", d.Name)
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	delete(w.devices, name)
+	delete(w.devices, d.Name)
 	return nil
 }
 
@@ -96,48 +97,48 @@ func (w *notedWay) has(name string) bool {
 	return w.devices[name]
 }
 
-func (w *notedWay) Below(name, device string) (string, error) {
-	if device == w.refuses {
+func (w *notedWay) Backing(d hypervisor.ServedDisk) (string, error) {
+	if d.Own == w.refuses {
 		return "", errors.New("it is not a device-mapper device")
 	}
-	w.note("below", name)
+	w.note("below", d.Name)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.stepped[name] = true
-	below := device + ".below"
-	if err := os.Symlink(device, below); !errors.Is(err, os.ErrExist) {
+	w.stepped[d.Name] = true
+	below := d.Own + ".below"
+	if err := os.Symlink(d.Own, below); !errors.Is(err, os.ErrExist) {
 		return below, err
 	}
 	return below, nil
 }
 
-func (w *notedWay) Bypassed(device string) (bool, error) {
+func (w *notedWay) Bypassed(d hypervisor.ServedDisk) (bool, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return !w.led[device], nil
+	return !w.led[d.Own], nil
 }
 
-func (w *notedWay) StepIn(device, to string, _ int64) error {
+func (w *notedWay) Interpose(d hypervisor.ServedDisk, to string) error {
 	w.note("step in", to)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.led[device] = true
+	w.led[d.Own] = true
 	return nil
 }
 
-func (w *notedWay) StepOut(name, device string) error {
-	w.note("step out", name)
+func (w *notedWay) Restore(d hypervisor.ServedDisk) error {
+	w.note("step out", d.Name)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	delete(w.stepped, name)
-	delete(w.led, device)
+	delete(w.stepped, d.Name)
+	delete(w.led, d.Own)
 	return nil
 }
 
-func (w *notedWay) Stepped(name string) bool {
+func (w *notedWay) HasBacking(d hypervisor.ServedDisk) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.stepped[name]
+	return w.stepped[d.Name]
 }
 
 // TestGuestsGetTheirDisks: a running guest is led to all of its disks, on the other host it is made with them, and both get their own back.
@@ -322,3 +323,11 @@ func testStrayedGuest(t *testing.T) {
 }
 
 func (*notedWay) Prepare() error { return nil }
+
+// DeviceEvents reports that they are not counted.
+func (*notedWay) DeviceEvents() uint64 { return 0 }
+
+// Describe returns the properties of a file.
+func (*notedWay) Describe(string) (hypervisor.DiskProperties, error) {
+	return hypervisor.DiskProperties{SectorSize: 512, Discard: true}, nil
+}

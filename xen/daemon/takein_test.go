@@ -11,13 +11,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/daemon"
+	"holdfast/xen/hypervisor"
 	"holdfast/xen/testbed/daemontest"
 )
 
 // stallingWay stalls in Attach and Detach until the test tells each call what to return.
 type stallingWay struct {
-	daemon.DiskWay
+	hypervisor.Attacher
 	calls   chan string
 	results chan error
 	over    <-chan struct{}
@@ -36,15 +36,15 @@ func (w *stallingWay) stall(call string) error {
 	}
 }
 
-func (w *stallingWay) Attach(name, socket string, size int64, running bool) (string, error) {
+func (w *stallingWay) Attach(d hypervisor.ServedDisk, running bool) (string, error) {
 	if err := w.stall("attach"); err != nil {
 		return "", err
 	}
-	return w.DiskWay.Attach(name, socket, size, running)
+	return w.Attacher.Attach(d, running)
 }
 
-func (w *stallingWay) Detach(name string) error {
-	return errors.Join(w.stall("detach"), w.DiskWay.Detach(name))
+func (w *stallingWay) Detach(d hypervisor.ServedDisk) error {
+	return errors.Join(w.stall("detach"), w.Attacher.Detach(d))
 }
 
 // TestTakingInDoesNotBlockTheLoop: while a block device stalls in being attached or removed, the daemon answers and the guest serves its clients.
@@ -54,9 +54,9 @@ func TestTakingInDoesNotBlockTheLoop(t *testing.T) {
 
 func testTakingInDoesNotBlockTheLoop(t *testing.T) {
 	p := daemontest.Start(t)
-	way := &stallingWay{DiskWay: noteWay(p.A), calls: make(chan string), results: make(chan error), over: t.Context().Done()}
+	way := &stallingWay{Attacher: noteWay(p.A), calls: make(chan string), results: make(chan error), over: t.Context().Done()}
 	p.A.Stop()
-	p.A.Way = way
+	p.A.Attacher = way
 	p.A.Start()
 	p.A.Await(func(s *v1.StatusResponse) bool { return s.Redundant })
 	require.NoError(t, os.WriteFile(p.A.Image("db"), make([]byte, 1<<20), 0o600))

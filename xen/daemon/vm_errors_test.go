@@ -11,6 +11,7 @@ import (
 
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/hypervisor"
 	"holdfast/xen/testbed/daemontest"
 	"holdfast/xen/testbed/memory"
 )
@@ -229,11 +230,11 @@ type reluctantWay struct {
 	failures atomic.Int32
 }
 
-func (w *reluctantWay) StepIn(device, to string, size int64) error {
+func (w *reluctantWay) Interpose(d hypervisor.ServedDisk, to string) error {
 	if w.failures.Add(-1) >= 0 {
 		return errors.New("the device is busy")
 	}
-	return w.notedWay.StepIn(device, to, size)
+	return w.notedWay.Interpose(d, to)
 }
 
 // TestGuestThatCannotBeLedToItsMirror: it is tried again, and at last the guest is booted on the mirrored disk. It is never redundant beside the mirror.
@@ -244,7 +245,7 @@ func TestGuestThatCannotBeLedToItsMirror(t *testing.T) {
 			p := daemontest.Start(t)
 			way := &reluctantWay{notedWay: noteWay(p.A)}
 			way.failures.Store(failures)
-			restartWith(p.A, func() { p.A.Way = way })
+			restartWith(p.A, func() { p.A.Attacher = way })
 			p.A.ProtectDisk("db", "ha", 1<<20)
 			p.A.Await(oneRedundantVM)
 			bypassed, err := way.Bypassed(p.A.Image("db"))

@@ -180,7 +180,7 @@ func (p *parts) openGuests(cfg *Config) {
 		Node: p.node, Events: p.events, Toolstack: p.toolstack, Links: &p.links, Pool: cfg.Pool, State: cfg.State,
 		Member: string(link.FingerprintOf(cfg.Key.Public().(ed25519.PublicKey))),
 		Folder: cfg.Disks.Folder, Sockets: cfg.Disks.Sockets, Devices: cfg.Disks.Devices, Listen: cfg.ListenDisk, Boot: cfg.Boot,
-		Attacher: volume.FromWay(cfg.Disks.Way), Silence: cfg.Silence, ReservePercent: p.reservePercent, ExtentBytes: cfg.Hooks.ExtentBytes,
+		Attacher: cfg.Disks.Attacher, Silence: cfg.Silence, ReservePercent: p.reservePercent, ExtentBytes: cfg.Hooks.ExtentBytes,
 		DialRecovery: func(ctx context.Context, to model.NodeID, l model.Link) (net.Conn, error) {
 			return p.links.DialRecovery(ctx, to, l)
 		},

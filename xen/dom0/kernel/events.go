@@ -21,7 +21,7 @@ var ueventCounter = sync.OnceValues(func() (syscall.RawConn, error) {
 
 // DeviceEvents returns a number that rises whenever a device comes, goes, is renamed or gets another table, or 0 if that is not known.
 // It never waits.
-func (Way) DeviceEvents() (events uint64) {
+func (Attacher) DeviceEvents() (events uint64) {
 	counter, err := ueventCounter()
 	if err != nil {
 		return 0

@@ -81,7 +81,7 @@ func (p *process) config() daemon.Config {
 	if !m.witness {
 		cfg.Hypervisor, cfg.ListenDisk = p.system.Hypervisor(), p.system.ListenDisk
 		cfg.Disks = daemon.Disks{
-			Folder: m.machine.Storage.Copies(), Sockets: m.machine.Storage.Sockets(), Devices: p.system.Devices(), Way: p.system.Attacher(),
+			Folder: m.machine.Storage.Copies(), Sockets: m.machine.Storage.Sockets(), Devices: p.system.Devices(), Attacher: p.system.Attacher(),
 		}
 	}
 	cfg.Hooks = daemon.Hooks{Step: p.onStep, Effect: p.onEffect, Stage: p.onStage, Clock: m.clock.reader(), Immovable: m.pool.immovable}

@@ -58,8 +58,8 @@ type Member struct {
 	Boot string
 	// Devices are what copies of disks lie on; nil: files.
 	Devices device.Opener
-	// Way brings disks to guests; nil: they are found on their sockets only.
-	Way daemon.DiskWay
+	// Attacher brings disks to guests; nil: they are found on their sockets only.
+	Attacher hypervisor.Attacher
 	// Lag is how much longer its disks take to make something durable, from the next Start of a process of StartServers on.
 	Lag time.Duration
 	// LinkDelay is how much later all that it sends arrives, from then on.
@@ -366,7 +366,7 @@ func (m *Member) config() daemon.Config {
 	}
 	if m.identity.Role == member.Host {
 		cfg.GuestConfigs = m.configs()
-		cfg.Disks = daemon.Disks{Devices: m.Devices, Way: m.Way}
+		cfg.Disks = daemon.Disks{Devices: m.Devices, Attacher: m.Attacher}
 	}
 	return cfg
 }

@@ -1,22 +1,26 @@
 package machine
 
-import "errors"
+import (
+	"errors"
+
+	"holdfast/xen/hypervisor"
+)
 
 // blockDevice is a device of the host's NBD client. A domain keeps the one that it was created with, so after a Detach it reaches no later export.
 type blockDevice struct{ socket string }
 
-// Attacher makes a process's exports the block devices of its guests. It is the value for daemon.Disks.Way.
+// Attacher makes a process's exports the block devices of its guests. It is the value for daemon.Disks.Attacher.
 type Attacher struct{ p *Process }
 
 // Attacher returns that of the process.
 func (p *Process) Attacher() Attacher { return Attacher{p} }
 
 // Attach creates the device for an export. A running guest keeps the one that it has, or gets its first.
-func (a Attacher) Attach(name, socket string, _ int64, running bool) (string, error) {
-	m := a.p.m
+func (a Attacher) Attach(disk hypervisor.ServedDisk, running bool) (string, error) {
+	m, name := a.p.m, disk.Name
 	return "/dev/nbd-" + name, a.p.call(func() error {
 		if !running || m.devices[name] == nil {
-			m.devices[name] = &blockDevice{socket}
+			m.devices[name] = &blockDevice{disk.Socket}
 		}
 		if d := m.domain(name); running && d != nil && d.disk.device == nil {
 			d.disk.device = m.devices[name]
@@ -27,10 +31,10 @@ func (a Attacher) Attach(name, socket string, _ int64, running bool) (string, er
 }
 
 // Detach removes a device. The requests of a guest that still has it never complete.
-func (a Attacher) Detach(name string) error {
+func (a Attacher) Detach(disk hypervisor.ServedDisk) error {
 	return a.p.call(func() error {
-		delete(a.p.m.devices, name)
-		if d := a.p.m.domain(name); d != nil {
+		delete(a.p.m.devices, disk.Name)
+		if d := a.p.m.domain(disk.Name); d != nil {
 			d.disk.disconnect()
 		}
 		return nil
@@ -40,23 +44,31 @@ func (a Attacher) Detach(name string) error {
 // Prepare has nothing to do.
 func (a Attacher) Prepare() error { return a.p.touch() }
 
-// Refresh has nothing to do: the device has no cache.
-func (a Attacher) Refresh(string) error { return a.p.touch() }
+// Invalidate has nothing to do: the device has no cache.
+func (a Attacher) Invalidate(hypervisor.ServedDisk) error { return a.p.touch() }
 
-// Grow has nothing to do: guests use a fixed part of their disk.
-func (a Attacher) Grow(_, _ string, _ int64) error { return a.p.touch() }
+// Resize has nothing to do: guests use a fixed part of their disk.
+func (a Attacher) Resize(hypervisor.ServedDisk) error { return a.p.touch() }
 
-// Below returns the guest's own device: no guest writes to it past the mirror.
-func (a Attacher) Below(_, device string) (string, error) { return device, a.p.touch() }
+// Backing returns the guest's own device: no guest writes to it past the mirror.
+func (a Attacher) Backing(d hypervisor.ServedDisk) (string, error) { return d.Own, a.p.touch() }
 
-// StepIn is never needed, because of what Below returns.
-func (a Attacher) StepIn(_, _ string, _ int64) error { return errors.ErrUnsupported }
+// Interpose is never needed, because of what Backing returns.
+func (a Attacher) Interpose(hypervisor.ServedDisk, string) error { return errors.ErrUnsupported }
 
-// StepOut is never needed either.
-func (a Attacher) StepOut(_, _ string) error { return errors.ErrUnsupported }
+// Restore is never needed either.
+func (a Attacher) Restore(hypervisor.ServedDisk) error { return errors.ErrUnsupported }
 
-// Stepped reports false.
-func (a Attacher) Stepped(string) bool { return false }
+// HasBacking reports false.
+func (a Attacher) HasBacking(hypervisor.ServedDisk) bool { return false }
 
 // Bypassed reports false.
-func (a Attacher) Bypassed(string) (bool, error) { return false, nil }
+func (a Attacher) Bypassed(hypervisor.ServedDisk) (bool, error) { return false, nil }
+
+// DeviceEvents reports that they are not counted.
+func (a Attacher) DeviceEvents() uint64 { return 0 }
+
+// Describe returns the properties of a file.
+func (a Attacher) Describe(string) (hypervisor.DiskProperties, error) {
+	return hypervisor.DiskProperties{SectorSize: 512, Discard: true}, nil
+}

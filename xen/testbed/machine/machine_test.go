@@ -57,7 +57,7 @@ func must[T any](result T, err error) T {
 func (r *rig) start(m *Machine, running bool) *Process {
 	p := m.StartProcess()
 	l := must(p.ListenDisk("db.disk"))
-	must(p.Attacher().Attach("db", "db.disk", int64(len(r.disk)), running))
+	must(p.Attacher().Attach(hypervisor.ServedDisk{Name: "db", Socket: "db.disk", Size: int64(len(r.disk))}, running))
 	export := &nbd.Export{Size: int64(len(r.disk)), Room: nbd.NewRoom(32 << 20), Handle: r.handle}
 	go func() {
 		for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {

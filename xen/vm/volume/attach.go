@@ -44,7 +44,7 @@ func (v *Volume) attach(running bool) {
 }
 
 func (o *opener) attach(definition hypervisor.Definition, disks []guestDisk, mode attachMode) {
-	interposer, toQEMU := o.cfg.interposer(), mode == forNewDomain && o.canAttachDirectly(definition, disks)
+	interposer, toQEMU := o.cfg.Attacher, mode == forNewDomain && o.canAttachDirectly(definition, disks)
 	o.attached = attachment{disks: disks}
 	for i, d := range disks {
 		path, err := o.attachDisk(d.Disk, mode, toQEMU)
@@ -163,7 +163,7 @@ func (o *opener) detachDisk(d Disk) error {
 
 func (o *opener) detachAndRestore(i int, d guestDisk) {
 	err := o.detachDisk(d.Disk)
-	if interposer := o.cfg.interposer(); err == nil && d.Own != "" && interposer.HasBacking(d.Disk) {
+	if interposer := o.cfg.Attacher; err == nil && d.Own != "" && interposer.HasBacking(d.Disk) {
 		o.noteBypass(d)
 		o.place.Disks[i].Path = d.Own // the copy is opened there next
 		if d.Disk, err = o.locate(d); err == nil {
@@ -181,7 +181,7 @@ func (o *opener) detachLeftovers(disks []guestDisk, paused bool) {
 	}
 	for i, d := range disks {
 		switch {
-		case d.Own != "" && !o.onBacking(i) && o.cfg.interposer().HasBacking(d.Disk):
+		case d.Own != "" && !o.onBacking(i) && o.cfg.Attacher.HasBacking(d.Disk):
 			o.detachAndRestore(i, d)
 		case !paused:
 			o.env.Failed("detach the disk of a guest that is gone", o.detachDisk(d.Disk))

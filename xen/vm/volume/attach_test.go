@@ -14,7 +14,7 @@ import (
 	"holdfast/xen/vm/guestconfig"
 )
 
-// plainAttacher has only the methods that an Attacher needs.
+// plainAttacher cannot interpose.
 type plainAttacher struct{}
 
 func (plainAttacher) Prepare() error                        { return nil }
@@ -22,6 +22,15 @@ func (plainAttacher) Attach(d Disk, _ bool) (string, error) { return "/dev/test/
 func (plainAttacher) Detach(Disk) error                     { return nil }
 func (plainAttacher) Resize(Disk) error                     { return nil }
 func (plainAttacher) Invalidate(Disk) error                 { return nil }
+func (plainAttacher) Backing(Disk) (string, error)          { return "", errors.ErrUnsupported }
+func (plainAttacher) HasBacking(Disk) bool                  { return false }
+func (plainAttacher) Interpose(Disk, string) error          { return errors.ErrUnsupported }
+func (plainAttacher) Bypassed(Disk) (bool, error)           { return false, nil }
+func (plainAttacher) Restore(Disk) error                    { return nil }
+func (plainAttacher) DeviceEvents() uint64                  { return 0 }
+func (plainAttacher) Describe(string) (properties, error) {
+	return properties{SectorSize: 512, Discard: true}, nil
+}
 
 func ownDevice(t *testing.T) string {
 	path := filepath.Join(t.TempDir(), "volume")
@@ -29,7 +38,7 @@ func ownDevice(t *testing.T) string {
 	return path
 }
 
-func TestAttacherWithoutInterposer(t *testing.T) {
+func TestAttacherThatCannotInterpose(t *testing.T) {
 	v := newHost(t, func(c *Config) { c.Attacher = plainAttacher{} }).newVolume(1, ownDevice(t))
 	v.do(func() { v.Offer(false) })
 	devices, err := v.Devices()
@@ -45,7 +54,7 @@ func TestAttacherWithoutInterposer(t *testing.T) {
 		v.Offer(true)
 		v.OnAttached(func(err error) { attached <- err })
 	})
-	require.ErrorContains(t, <-attached, "protect it with --boot")
+	require.ErrorIs(t, <-attached, errors.ErrUnsupported)
 }
 
 // testInterposer answers Bypassed from a channel, so that a test decides when.
@@ -119,15 +128,6 @@ func TestGuestThatCannotBeInterposedIsAborted(t *testing.T) {
 		require.ErrorIs(t, v.state.aborted, busy)
 		require.Equal(t, maxInterposeFailures-1, v.state.interrupts)
 	})
-}
-
-func TestFromWay(t *testing.T) {
-	require.Nil(t, FromWay(nil))
-	plain, describing := FromWay(struct{ Way }{}), FromWay(fixedDevices{})
-	require.Implements(t, (*Interposer)(nil), plain)
-	require.NotImplements(t, (*Describer)(nil), plain)
-	require.Implements(t, (*Interposer)(nil), describing)
-	require.Implements(t, (*Describer)(nil), describing)
 }
 
 func (i *testInterposer) DeviceEvents() uint64 { return i.events }

@@ -107,7 +107,7 @@ func (s *Store) ownDevice(vm string, guest guestDisk) (path string, size int64, 
 		return "", 0, err
 	}
 	path = d.Own
-	if interposer := s.cfg.interposer(); interposer.HasBacking(d) {
+	if interposer := s.cfg.Attacher; interposer != nil && interposer.HasBacking(d) {
 		if path, err = interposer.Backing(d); err != nil {
 			return "", 0, err
 		}

@@ -73,7 +73,7 @@ func (o *opener) interpose(disks []guestDisk) (interposed []guestDisk, err error
 		if err != nil {
 			return nil, err
 		}
-		if err := o.cfg.interposer().Interpose(located, a.devices[i].Path); err != nil {
+		if err := o.cfg.Attacher.Interpose(located, a.devices[i].Path); err != nil {
 			return nil, err
 		}
 		interposed = append(interposed, d)
@@ -100,7 +100,7 @@ func (v *Volume) watchForBypass() {
 	if watched == nil || len(*watched) == 0 || !v.guest.Domains().Running {
 		return
 	}
-	count := deviceEvents(v.store.cfg.Attacher)
+	count := v.store.cfg.Attacher.DeviceEvents()
 	if count != 0 && count == v.bypass.deviceEvents && time.Since(v.bypass.lookedAt) < bypassRecheck {
 		return
 	}
@@ -135,7 +135,7 @@ func (v *Volume) remirror() {
 	v.bypass.interposed, v.resizePending = nil, true // most often its volume was extended
 	v.scrub.served = false
 	o.queue.Add(func() {
-		interposer := o.cfg.interposer()
+		interposer := o.cfg.Attacher
 		o.place.Beside, o.attached.backingErr = true, nil
 		for i, d := range disks {
 			if d.Own == "" || !interposer.HasBacking(d.Disk) {
@@ -156,13 +156,13 @@ func (o *opener) noteBypass(d guestDisk) {
 	}
 }
 
-// bypassed is Interposer.Bypassed. Any goroutine but the loop may call it.
+// bypassed is Attacher.Bypassed. Any goroutine but the loop may call it.
 func (o *opener) bypassed(d guestDisk) (bool, error) {
 	located, err := o.locate(d)
 	if err != nil {
 		return false, err
 	}
-	return o.cfg.interposer().Bypassed(located)
+	return o.cfg.Attacher.Bypassed(located)
 }
 
 // useBacking has the copy opened on the backing device of the ith disk from now on.
@@ -171,7 +171,7 @@ func (o *opener) useBacking(i int, d guestDisk) error {
 	if err != nil {
 		return err
 	}
-	backing, err := o.cfg.interposer().Backing(located)
+	backing, err := o.cfg.Attacher.Backing(located)
 	if backing != "" && backing != located.Own {
 		o.access.UseBacking(d.file, backing)
 		o.place.Disks[i].Path = backing

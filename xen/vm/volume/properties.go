@@ -44,8 +44,8 @@ func (s *Store) Describe(vm string, spec *guestconfig.Spec, domain hypervisor.Do
 // describe returns the properties of a disk on a device. told is what its running guest was told, if anything.
 func (c *Config) describe(path string, config guestconfig.Disk, told hypervisor.DiskProperties) (p hypervisor.DiskProperties, err error) {
 	p = hypervisor.DiskProperties{SectorSize: disk.Sector, Discard: true}
-	if describer, ok := c.Attacher.(Describer); ok && !config.QEMU { // QEMU presents a device like a file
-		if p, err = describer.Describe(path); err != nil {
+	if c.Attacher != nil && !config.QEMU { // QEMU presents a device like a file
+		if p, err = c.Attacher.Describe(path); err != nil {
 			return p, err
 		}
 	}

@@ -12,7 +12,7 @@ import (
 type properties = hypervisor.DiskProperties
 
 type fixedDevices struct {
-	Way
+	hypervisor.Attacher
 	properties
 }
 
@@ -49,7 +49,7 @@ func TestDescribe(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			spec, err := guestconfig.XL(nil).Parse(hypervisor.Definition{Name: "db", Config: "name = 'db'\ndisk = [ ',,hdc,cdrom', '/dev/vg/db,raw,xvda,rw" + c.options + "' ]"})
 			require.NoError(t, err)
-			s, disks := &Store{cfg: Config{Attacher: FromWay(fixedDevices{properties: c.device})}}, &hypervisor.Disks{}
+			s, disks := &Store{cfg: Config{Attacher: fixedDevices{properties: c.device}}}, &hypervisor.Disks{}
 			if err = s.Describe("db", spec, c.domain, disks); c.refused != "" {
 				require.ErrorContains(t, err, c.refused)
 				return

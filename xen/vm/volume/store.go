@@ -22,6 +22,7 @@ import (
 	"holdfast/xen/disk/snapstore"
 	"holdfast/xen/disk/space"
 	"holdfast/xen/disk/sums"
+	"holdfast/xen/hypervisor"
 	"holdfast/xen/vm/guestconfig"
 )
 
@@ -50,7 +51,7 @@ type Config struct {
 	// ReservePercent returns the host's setting snapshot-reserve. It is not called in the loop.
 	ReservePercent func() int
 	// Attacher connects guests to the sockets; nil: guests find them by themselves.
-	Attacher Attacher
+	Attacher hypervisor.Attacher
 	// Listen opens an NBD socket; nil: a Unix socket.
 	Listen func(path string) (net.Listener, error)
 	// Links is not used before the first step.
