@@ -32,6 +32,8 @@ func TestObserversHaveNoLiveNode(t *testing.T) {
 	}, `\*node\.Node\b`, "take a node.Observed")
 }
 
-func TestCapabilitiesAreResolvedInOnePlace(t *testing.T) {
-	forbid(t, func(folder string) bool { return layerOf(folder) != "testbed" }, `\.\(hypervisor\.\w+\)`, "use package capability")
+func TestOptionalInterfacesAreResolvedByTheirOwners(t *testing.T) {
+	forbid(t, func(folder string) bool {
+		return layerOf(folder) != "testbed" && folder != "daemon" && folder != "vm/checkpoint"
+	}, `\.\(hypervisor\.\w+\)`, "add the method to the interface that every hypervisor implements")
 }

@@ -294,7 +294,7 @@ func testStrayedGuest(t *testing.T) {
 	delete(way.led, p.A.Image("db"))
 	way.mu.Unlock()
 	require.Eventually(t, func() bool {
-		bypassed, _ := way.Bypassed(p.A.Image("db"))
+		bypassed, _ := way.Bypassed(hypervisor.ServedDisk{Own: p.A.Image("db")})
 		return !bypassed
 	}, time.Minute, time.Millisecond, "it is led to its mirror again")
 	p.A.Await(redundant)

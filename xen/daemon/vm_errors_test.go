@@ -248,7 +248,7 @@ func TestGuestThatCannotBeLedToItsMirror(t *testing.T) {
 			restartWith(p.A, func() { p.A.Attacher = way })
 			p.A.ProtectDisk("db", "ha", 1<<20)
 			p.A.Await(oneRedundantVM)
-			bypassed, err := way.Bypassed(p.A.Image("db"))
+			bypassed, err := way.Bypassed(hypervisor.ServedDisk{Own: p.A.Image("db")})
 			require.NoError(t, err)
 			booted := p.A.Host.Config("db") != ""
 			require.Equal(t, failures == always, booted)

@@ -21,7 +21,6 @@ import (
 	"holdfast/xen/core/metrics"
 	"holdfast/xen/core/node"
 	"holdfast/xen/core/todo"
-	"holdfast/xen/hypervisor/capability"
 	"holdfast/xen/member/journal"
 	"holdfast/xen/member/link"
 	"holdfast/xen/observe/audit"
@@ -69,7 +68,7 @@ type parts struct {
 	metrics     *metrics.Set
 	health      *health.Monitor
 	breakpoints breakpoint.Set
-	can         capability.Host
+	can         subsystems
 	toolstack   guestconfig.Toolstack
 	volumes     *volume.Store
 	shared      *sharedstorage.Host
@@ -175,7 +174,7 @@ func (p *parts) openEvents(cfg *Config) {
 
 // openGuests chooses the toolstack, the disk attachment and the guest network.
 func (p *parts) openGuests(cfg *Config) {
-	p.can, p.toolstack = capability.OfHost(cfg.Hypervisor), guestconfig.XL(cfg.Hypervisor)
+	p.can, p.toolstack = subsystemsOf(cfg.Hypervisor), guestconfig.XL(cfg.Hypervisor)
 	p.volumes = volume.NewStore(volume.Config{
 		Node: p.node, Events: p.events, Toolstack: p.toolstack, Links: &p.links, Pool: cfg.Pool, State: cfg.State,
 		Member: string(link.FingerprintOf(cfg.Key.Public().(ed25519.PublicKey))),
@@ -191,7 +190,8 @@ func (p *parts) openGuests(cfg *Config) {
 	p.node.AfterEffects(p.volumes.Confirm)
 	p.node.AfterEffects(p.volumes.CloseSources)
 	p.shared = sharedstorage.New(sharedstorage.Config{
-		Node: p.node, Events: p.events, Metrics: p.metrics, Hypervisor: cfg.Hypervisor, Capabilities: p.can, State: cfg.State, Boot: cfg.Boot,
+		Node: p.node, Events: p.events, Metrics: p.metrics, Hypervisor: cfg.Hypervisor, State: cfg.State, Boot: cfg.Boot,
+		Watchdog: p.can.Watchdog, Storage: p.can.SharedStorage,
 		Sockets: cfg.Disks.Sockets,
 	})
 	p.budget = budget.New(cmp.Or(max(cfg.CheckpointMemory, 0), checkpoint.DefaultMemory()))
@@ -256,9 +256,8 @@ func (p *parts) openManagement(cfg *Config) {
 	p.operations = operations.New(operations.Config{Node: p.node, Events: p.events, Cluster: p.cluster, Observe: cfg.Hooks.Operation})
 	p.inventory = inventory.New(inventory.Config{
 		Node: p.node, Events: p.events, Cluster: p.cluster, Guests: p.guests, Volumes: p.volumes,
-		Shared: p.shared, Toolstack: p.toolstack, Hypervisor: cfg.Hypervisor, Screener: p.can.Screener, CPUMeter: p.can.CPUMeter,
+		Shared: p.shared, Toolstack: p.toolstack, Hypervisor: cfg.Hypervisor, Screener: cfg.Hypervisor, CPUMeter: p.can.CPUMeter,
 		Lister: p.can.Lister, Immovable: cfg.Hooks.Immovable, Root: cfg.machineRoot(), Health: p.health,
-		ToolstackChecker: p.can.Toolstack,
 	})
 	p.activity = activity.New(activity.Config{
 		Node: p.node, Guests: p.guests, Inventory: p.inventory, Operations: p.operations, PoweringDown: func() bool { return p.power.GoingDown() },
@@ -340,7 +339,7 @@ func (p *parts) removeMember(ctx context.Context, name string) error {
 }
 
 func (p *parts) openNetcheck(cfg *Config) {
-	if host := capability.Probes(cfg.Hypervisor); host != nil {
+	if host := p.can.Probes; host != nil {
 		p.netcheck = netcheck.New(netcheck.Config{
 			Node: p.node, Cluster: p.cluster, Health: p.health, Uplink: p.guests.Uplink(), Host: host, Patience: cfg.patience(),
 			Local: p.bridges.Local,

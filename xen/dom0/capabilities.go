@@ -2,16 +2,23 @@ package dom0
 
 import (
 	"holdfast/xen/dom0/capture"
-	"holdfast/xen/dom0/twin"
-	"holdfast/xen/hypervisor/capability"
+	"holdfast/xen/hypervisor"
 )
 
-// Xen has every optional capability.
+// The daemon finds these by type assertion, which would fail silently if a signature changed.
 var (
-	_ capability.FullHost   = (*Dom0)(nil)
-	_ capability.FullDomain = (*domain)(nil)
-	_ capability.FullSource = (*capture.Guest)(nil)
-	_ capability.SetSource  = (*capture.Guest)(nil)
-	_ capability.FullTwin   = (*twin.Twin)(nil)
-	_ capability.FullNIC    = (*nicHandle)(nil)
+	_ hypervisor.Consoles      = (*Dom0)(nil)
+	_ hypervisor.PortKeeper    = (*Dom0)(nil)
+	_ hypervisor.CPUMeter      = (*Dom0)(nil)
+	_ hypervisor.Lister        = (*Dom0)(nil)
+	_ hypervisor.SharedStorage = (*Dom0)(nil)
+	_ hypervisor.Watchdog      = (*Dom0)(nil)
+
+	_ hypervisor.Throttler         = (*capture.Guest)(nil)
+	_ hypervisor.DirtyMarker       = (*capture.Guest)(nil)
+	_ hypervisor.TransparentSource = (*capture.Guest)(nil)
+	_ hypervisor.Meter             = (*capture.Guest)(nil)
+	_ hypervisor.AttemptCounter    = (*capture.Guest)(nil)
+	_ hypervisor.DeviceReuser      = (*capture.Guest)(nil)
+	_ hypervisor.SetSource         = (*capture.Guest)(nil)
 )

@@ -14,7 +14,6 @@ import (
 	"holdfast/xen/dom0/hypercall"
 	"holdfast/xen/dom0/xenstore"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/hypervisor/capability"
 )
 
 // consoleLock is the file that "xl console" locks, by the number of the domain.
@@ -54,7 +53,7 @@ func (h *Dom0) OpenSerial(_ context.Context, name string) (io.ReadWriteCloser, e
 	return openTerminal(d, path, fmt.Sprintf(consoleLock, d))
 }
 
-// OpenAgent implements capability.AgentPort.
+// OpenAgent implements hypervisor.AgentPort.
 func (d *domain) OpenAgent() (io.ReadWriteCloser, error) {
 	path, err := d.host.store.Read(fmt.Sprintf("/local/domain/%d/serial/1/tty", d.number))
 	if err != nil {
@@ -62,7 +61,7 @@ func (d *domain) OpenAgent() (io.ReadWriteCloser, error) {
 	}
 	// This also shows that the terminal is still that of this guest's QEMU.
 	if isOpen, err := devicemodel.SecondPortIsOpen(d.number); err != nil || !isOpen {
-		return nil, cmp.Or(err, capability.ErrNoAgent)
+		return nil, cmp.Or(err, hypervisor.ErrNoAgent)
 	}
 	f, err := os.OpenFile(path, os.O_RDWR|unix.O_NOCTTY|unix.O_NONBLOCK, 0)
 	if err != nil {

@@ -7,7 +7,7 @@ import (
 	"holdfast/xen/dom0/devicemodel"
 )
 
-// CanReboot implements hypervisor.Rebooter. ACPI has a button that powers a machine off, but none that asks it to reboot.
+// CanReboot implements hypervisor.Domain. ACPI has a button that powers a machine off, but none that asks it to reboot.
 func (d *domain) CanReboot() (bool, error) {
 	info, err := d.host.xen.Info(d.number)
 	if err != nil || !info.Emulated {
@@ -16,7 +16,7 @@ func (d *domain) CanReboot() (bool, error) {
 	return d.host.xen.HasDrivers(d.number)
 }
 
-// AskToReboot implements hypervisor.Rebooter.
+// AskToReboot implements hypervisor.Domain.
 func (d *domain) AskToReboot() error {
 	info, err := d.host.xen.Info(d.number)
 	if err == nil && info.Emulated {
@@ -28,7 +28,7 @@ func (d *domain) AskToReboot() error {
 	return capture.Ask(context.Background(), d.host.store, d.number, capture.Reboot)
 }
 
-// Sleeps implements hypervisor.Sleeper.
+// Sleeps implements hypervisor.Domain.
 func (d *domain) Sleeps() (bool, error) {
 	info, err := d.host.xen.Info(d.number)
 	if err != nil || !info.Emulated {
@@ -37,5 +37,5 @@ func (d *domain) Sleeps() (bool, error) {
 	return capture.Sleeps(d.host.xen, d.number)
 }
 
-// ChangeDisc implements hypervisor.DiscChanger. Unlike xl cd-insert, it does not depend on the guest to open the tray, which a twin never does.
+// ChangeDisc implements hypervisor.Domain. Unlike xl cd-insert, it does not depend on the guest to open the tray, which a twin never does.
 func (d *domain) ChangeDisc(image string) error { return devicemodel.ChangeDisc(d.number, image) }

@@ -12,10 +12,9 @@ import (
 	"holdfast/xen/dom0/devicemodel"
 	"holdfast/xen/dom0/hypercall"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/hypervisor/capability"
 )
 
-// CheckDeviceModel implements capability.DeviceModelChecker.
+// CheckDeviceModel implements hypervisor.Domain.
 func (d *domain) CheckDeviceModel(ctx context.Context) error {
 	info, err := d.host.xen.Info(d.number)
 	if err != nil || !info.Emulated {
@@ -37,9 +36,9 @@ func (d *domain) CheckDeviceModel(ctx context.Context) error {
 		return failure
 	}
 	if dead, err := guestIsDead(ctx, d.host.xen, d.number); dead && err == nil {
-		return fmt.Errorf("%w: %w", hypervisor.ErrBroken, capability.ErrDeviceModelExited)
+		return fmt.Errorf("%w: %w", hypervisor.ErrBroken, hypervisor.ErrDeviceModelExited)
 	}
-	return capability.ErrDeviceModelExited
+	return hypervisor.ErrDeviceModelExited
 }
 
 // deviceModelExited reports whether a process is gone, is a zombie, or has left its ID to another program.

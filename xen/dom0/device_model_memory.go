@@ -5,15 +5,13 @@ import (
 	"os"
 	"strings"
 
-	"holdfast/xen/hypervisor/capability"
+	"holdfast/xen/hypervisor"
 )
 
 // usualDeviceModelKiB is several times the memory of a QEMU that has just started.
 const usualDeviceModelKiB = 64 << 10
 
-var _ capability.DeviceModelMeter = (*domain)(nil)
-
-// DeviceModelExcess implements capability.DeviceModelMeter.
+// DeviceModelExcess implements hypervisor.DeviceModelMeter.
 func (d *domain) DeviceModelExcess() (float64, error) {
 	r := nodeReader{store: d.host.store}
 	pid := r.read(fmt.Sprintf("/local/domain/%d/image/device-model-pid", d.number))
@@ -21,7 +19,7 @@ func (d *domain) DeviceModelExcess() (float64, error) {
 		return 0, r.err
 	}
 	if deviceModelExited(pid, d.number) {
-		return 0, capability.ErrDeviceModelExited
+		return 0, hypervisor.ErrDeviceModelExited
 	}
 	return excessOf("/proc/"+pid+"/status", "/proc/meminfo")
 }

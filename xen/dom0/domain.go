@@ -170,3 +170,12 @@ func (d *domain) Source() (hypervisor.Source, error) {
 }
 
 func (d *domain) Twin() (hypervisor.Twin, error) { return twin.Open(d.number) }
+
+// RTC implements hypervisor.Domain.
+func (d *domain) RTC() hypervisor.RealTimeClock { return d }
+
+// AgentPort implements hypervisor.Domain.
+func (d *domain) AgentPort() hypervisor.AgentPort { return d }
+
+// DeviceModelMeter implements hypervisor.Domain.
+func (d *domain) DeviceModelMeter() hypervisor.DeviceModelMeter { return d }

@@ -8,7 +8,7 @@ import (
 	"holdfast/xen/dom0/xenstore"
 )
 
-// SetGenerationID implements capability.GenerationIDSetter. The toolstack writes the node for a guest with ms_vm_genid, and hvmloader
+// SetGenerationID implements hypervisor.Domain. The toolstack writes the node for a guest with ms_vm_genid, and hvmloader
 // copies it into the guest's memory, with which a twin gets it.
 func (d *domain) SetGenerationID(id [16]byte) error {
 	node := fmt.Sprintf("/local/domain/%d/platform/generation-id", d.number)
@@ -20,10 +20,10 @@ func (d *domain) SetGenerationID(id [16]byte) error {
 	return d.host.store.Write(node, fmt.Sprintf("%d:%d", binary.LittleEndian.Uint64(id[:8]), binary.LittleEndian.Uint64(id[8:])))
 }
 
-// ClockOffset implements capability.RealTimeClock.
+// ClockOffset implements hypervisor.RealTimeClock.
 func (d *domain) ClockOffset() (int64, error) { return d.host.xen.TimeOffset(d.number) }
 
-// SetClockOffset implements capability.RealTimeClock.
+// SetClockOffset implements hypervisor.RealTimeClock.
 func (d *domain) SetClockOffset(seconds int64) error {
 	return d.host.xen.SetTimeOffset(d.number, seconds)
 }

@@ -4,16 +4,12 @@ import (
 	"net"
 
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/hypervisor/capability"
 	"holdfast/xen/hypervisor/xlcfg"
 	"holdfast/xen/network/netprobe"
 	"holdfast/xen/network/probewire"
 )
 
-var (
-	_ netprobe.Host          = (*Dom0)(nil)
-	_ capability.LinkWatcher = (*Dom0)(nil)
-)
+var _ netprobe.Host = (*Dom0)(nil)
 
 // NextLinkChange returns a channel that is closed when a network device may have changed.
 func (h *Dom0) NextLinkChange() <-chan struct{} { return h.links.Next() }

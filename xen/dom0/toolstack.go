@@ -12,7 +12,7 @@ import (
 // xlCheckInterval is how long it counts that xl has worked. Starting it costs far more than a request to xenstore.
 const xlCheckInterval = time.Minute
 
-// CheckToolstack implements capability.ToolstackChecker. It only reads, because oxenstored logs every write.
+// CheckToolstack implements hypervisor.Hypervisor. It only reads, because oxenstored logs every write.
 func (h *Dom0) CheckToolstack(ctx context.Context) error {
 	if _, err := h.store.List("/local"); err != nil {
 		return err

@@ -11,12 +11,12 @@ import (
 	"holdfast/xen/hypervisor"
 )
 
-// NetworkTraffic implements hypervisor.TrafficMeter.
+// NetworkTraffic implements hypervisor.Domain.
 func (d *domain) NetworkTraffic() (map[string]hypervisor.Traffic, error) {
 	return readNetworkTraffic(d.host.store, int(d.number), networkDevices)
 }
 
-// DiskTraffic implements hypervisor.TrafficMeter.
+// DiskTraffic implements hypervisor.Domain.
 func (d *domain) DiskTraffic() (map[string]hypervisor.Traffic, error) {
 	return readDiskTraffic(d.host.store, int(d.number), "/sys/dev/block")
 }

@@ -14,12 +14,6 @@ type DiskProperties struct {
 // Known reports whether the properties were recorded.
 func (p DiskProperties) Known() bool { return p.SectorSize != 0 }
 
-// DiskReporter is a Domain that knows what its guest was told about its disks.
-type DiskReporter interface {
-	// DiskProperties returns them by the disks' names in the configuration, such as xvda. Disks that the guest has not connected to are left out.
-	DiskProperties() (map[string]DiskProperties, error)
-}
-
 // EmulatedDisk is a writable disk that a device model emulates.
 type EmulatedDisk struct {
 	// Name is what the guest's configuration calls it, such as xvda.
@@ -28,7 +22,7 @@ type EmulatedDisk struct {
 	Process int
 }
 
-// DiskRedirector is a Domain whose device model may reach its disks through the host's page cache.
+// DiskRedirector is the part of a Domain whose device model may reach its disks through the host's page cache.
 type DiskRedirector interface {
 	// RedirectDisks writes back what is cached, and makes the device model an NBD client. It calls serve for each disk that still needs
 	// that, and gets the options of QEMU's block driver. It may be repeated.

@@ -37,7 +37,7 @@ type AttachedNIC struct {
 	Unsupported string
 }
 
-// Screener is a Hypervisor that knows set-ups of its host in which a guest would boot, but could not be protected.
+// Screener is the part of a Hypervisor that knows set-ups of its host in which a guest would boot, but could not be protected.
 type Screener interface {
 	// Screen returns why this host cannot protect a guest, or nil.
 	Screen(definition Definition) error

@@ -131,7 +131,7 @@ type Machine struct {
 	Lacks string `json:"lacks,omitempty"`
 	// Unsupported is why it could not protect that guest: see Screener.
 	Unsupported string `json:"unsupported,omitempty"`
-	// GuestFeatures are the CPU features of that guest, if it has a domain here: see FeatureReporter. The daemon says that too.
+	// GuestFeatures are the CPU features of that guest, if it has a domain here: see Domain.CPUFeatures. The daemon says that too.
 	GuestFeatures string `json:"guestFeatures,omitempty"`
 	// DiskProperties is always set. Release efa71654 gives a host without it no disk with large sectors.
 	DiskProperties bool `json:"diskProperties,omitempty"`
@@ -207,6 +207,13 @@ type Hypervisor interface {
 	Watch(call func()) error
 	// Close lets go of everything; domains stay as they are.
 	Close() error
+
+	Screener
+	// CheckToolstack shows that a domain could be created now.
+	// It is cheap enough to be called every few seconds, from one goroutine. If the toolstack hangs, it may hang too.
+	CheckToolstack(ctx context.Context) error
+	// NextLinkChange returns a channel that is closed when a network device may have changed, or nil if that is never known. It does not block.
+	NextLinkChange() <-chan struct{}
 }
 
 // Domain is a VM on this host.
@@ -229,6 +236,46 @@ type Domain interface {
 	NICs() ([]NIC, error)
 	Source() (Source, error)
 	Twin() (Twin, error)
+
+	// CanReboot reports whether the guest has a driver that would see the request.
+	CanReboot() (bool, error)
+	// AskToReboot asks the guest to shut down and reboot. State tells when it has. It may be repeated.
+	AskToReboot() error
+	// RecordStop tells a later daemon that the VM was stopped, and that the stop still applies in a generation: its guest may be
+	// shutting down, even if the VM has been started since. The record lasts as long as the domain, whatever Remember is given.
+	RecordStop(model.Gen) error
+	// RecordedStop returns what any daemon has recorded last, or 0.
+	RecordedStop() (model.Gen, error)
+	// Sleeps reports whether the guest has suspended to RAM (ACPI S3). It is Alive meanwhile. PowerOff, AskToReboot and Source.Stop wake it.
+	Sleeps() (bool, error)
+
+	// CPUFeatures returns the features that the guest sees, in the form of Release.Features, or "" if they are not known. They do not change
+	// once it has run.
+	CPUFeatures() (string, error)
+	// SetGenerationID sets Microsoft's VM Generation ID, by which a guest notices that its disks have gone back in time.
+	// It comes before the guest's firmware has run. It does nothing if the guest has no such ID.
+	SetGenerationID(id [16]byte) error
+	// CheckDeviceModel returns nil as soon as the device model has responded, or if the domain has none. It waits for one that
+	// hangs until ctx ends. An error that wraps ErrDeviceModelExited also wraps ErrBroken if the guest cannot go on.
+	CheckDeviceModel(ctx context.Context) error
+
+	DiskRedirector
+	// ChangeDisc puts an image into the first CD drive, or with "" empties that, even if the guest has locked it. It does nothing if
+	// that is so already. The domain may be a twin.
+	ChangeDisc(image string) error
+	// DiskProperties returns what the guest was told about its disks,
+	// by the disks' names in the configuration, such as xvda. Disks that the guest has not connected to are left out.
+	DiskProperties() (map[string]DiskProperties, error)
+	// NetworkTraffic and DiskTraffic disturb no guest, and may be called at any time. The keys of their results only tell the devices
+	// apart. A device may come and go, and its counter may begin again at 0.
+	NetworkTraffic() (map[string]Traffic, error)
+	// DiskTraffic leaves out CD drives, and the disks for which the host has no counter.
+	DiskTraffic() (map[string]Traffic, error)
+
+	// RTC, AgentPort and DeviceModelMeter return nil if the hypervisor has no such thing. They do not block.
+	RTC() RealTimeClock
+	AgentPort() AgentPort
+	DeviceModelMeter() DeviceModelMeter
 }
 
 // Source takes a running guest's state. It is for one goroutine.
@@ -253,6 +300,14 @@ type Twin interface {
 	// Load gives it the rest, so that it goes on from there when it runs. Nothing is written afterwards.
 	Load(machine *state.Machine) error
 	Close() error
+
+	// Configure takes the guest's platform ahead of a failover, so that a host that cannot offer it is found out in time.
+	// It is called after the pages of each checkpoint are written. After an error the twin is void.
+	Configure(machine *state.Machine) error
+	// MissingFeatures names the CPU features that the guest had in its newest checkpoint, and that the twin did not get. It follows Configure.
+	MissingFeatures() ([]string, error)
+	// ResumesTransparent reports whether it can resume from a checkpoint with state.Machine.Transparent.
+	ResumesTransparent() bool
 }
 
 // NIC holds back what a guest says on one NIC. Its methods may be called from several goroutines.
@@ -260,8 +315,9 @@ type NIC interface {
 	// Hold makes what comes from now on wait.
 	Hold() error
 	// Mark remembers the end of an epoch, if output waits at all. Release lets go what lies before the oldest mark, if there is one.
-	// A NIC holds one unreleased mark, or as many as its optional method Marks() int says. One more is an error.
+	// A NIC holds as many unreleased marks as Marks says. One more is an error.
 	Mark() error
+	Marks() int
 	Release() error
 	// Pass lets everything go, now and from now on.
 	Pass() error

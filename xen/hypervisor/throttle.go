@@ -3,6 +3,7 @@ package hypervisor
 import (
 	"time"
 
+	"holdfast/xen/hypervisor/frameset"
 	"holdfast/xen/hypervisor/state"
 )
 
@@ -33,4 +34,10 @@ type Meter interface {
 	// KeepLog has each Take call keep with the number of pages in the log. If may is set and keep returns true, they stay there without
 	// a further fault, and so Dirty counts them and the next Changed or Take has them again.
 	KeepLog(keep func(pages int, may bool) bool)
+}
+
+// SetSource returns sets where a Source returns lists, which take 512 MiB for a guest of 256 GiB.
+type SetSource interface {
+	AllSet() *frameset.Set
+	ChangedSet() (*frameset.Set, error)
 }

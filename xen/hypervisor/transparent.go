@@ -2,7 +2,7 @@ package hypervisor
 
 import "errors"
 
-// ErrNotTransparent is wrapped by Configurable.Configure when this twin cannot resume from the guest's transparent checkpoints, although it
+// ErrNotTransparent is wrapped by Twin.Configure when this twin cannot resume from the guest's transparent checkpoints, although it
 // could from cooperative ones. If Twin.Load wraps it, the twin is void.
 var ErrNotTransparent = errors.New("the twin cannot resume from a transparent checkpoint")
 
@@ -17,7 +17,7 @@ const (
 	Transparent Method = "transparent"
 )
 
-// TransparentSource is a Source that can stop a guest with Xen's drivers without its help. Only a TransparentTwin can resume from such a
+// TransparentSource is a Source that can stop a guest with Xen's drivers without its help. Only a Twin that ResumesTransparent can resume from such a
 // checkpoint. The two methods may alternate freely.
 type TransparentSource interface {
 	// AllowTransparent says whether later calls of Stop may do so; at first they may not. It returns at once. The guest's kernel is then
@@ -41,10 +41,4 @@ type AttemptCounter interface {
 type DeviceReuser interface {
 	// ReusedDevices reports whether the Take since the last Stop has done so. unavailable is set if none ever will, and says why.
 	ReusedDevices() (reused bool, unavailable error)
-}
-
-// TransparentTwin is a Twin that can resume from a checkpoint with state.Machine.Transparent.
-type TransparentTwin interface {
-	// ResumesTransparent reports whether it can.
-	ResumesTransparent() bool
 }

@@ -112,7 +112,7 @@ func (t *Twin) Write(changes *state.Changes) error {
 	return t.memory.Tidy()
 }
 
-// MissingFeatures implements hypervisor.FeatureChecker. Xen accepts a CPU policy with features that this host lacks, and silently
+// MissingFeatures implements hypervisor.Twin. Xen accepts a CPU policy with features that this host lacks, and silently
 // drops them, so the policy is read back.
 func (t *Twin) MissingFeatures() ([]string, error) {
 	policy, err := t.xen.Policy(t.domain)
@@ -132,7 +132,7 @@ func (t *Twin) Configure(machine *state.Machine) error {
 	return t.transparent.Check(machine)
 }
 
-// ResumesTransparent implements hypervisor.TransparentTwin.
+// ResumesTransparent implements hypervisor.Twin.
 func (t *Twin) ResumesTransparent() bool { return transparent.BackendsAttach() }
 
 // Load gives the twin its platform, the state of its processors, and then that of its device model. In another order the interrupts would be lost that

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/hypervisor/capability"
 	"holdfast/xen/observe/status"
 )
 
@@ -21,15 +20,14 @@ func readCounters(f *status.Figures) counters {
 	if f.MirroredDisks != nil {
 		c.disks = map[string]hypervisor.Traffic{"mirror": *f.MirroredDisks}
 	}
-	meter := capability.OfDomain(f.Domain).TrafficMeter
-	if meter == nil {
+	if f.Domain == nil {
 		return c
 	}
-	if network, err := meter.NetworkTraffic(); err == nil {
+	if network, err := f.Domain.NetworkTraffic(); err == nil {
 		c.network = network
 	}
 	if f.MirroredDisks == nil {
-		if disks, err := meter.DiskTraffic(); err == nil {
+		if disks, err := f.Domain.DiskTraffic(); err == nil {
 			c.disks = disks
 		}
 	}

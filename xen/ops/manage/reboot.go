@@ -9,7 +9,6 @@ import (
 	"holdfast/engine/pool"
 	"holdfast/xen/api"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/hypervisor/capability"
 	"holdfast/xen/pool/activity"
 	"holdfast/xen/vm/guest"
 )
@@ -44,8 +43,8 @@ func (m *powerCommands) inspectReboot(_ context.Context, r request) (planner, er
 		return nil, err
 	}
 	willing := false
-	if rebooter := capability.OfDomain(before.Domain).Rebooter; rebooter != nil && !asked.Hard {
-		willing, err = rebooter.CanReboot()
+	if before.Domain != nil && !asked.Hard {
+		willing, err = before.Domain.CanReboot()
 	}
 	return func(request) (*plan, error) {
 		p, refusal := m.planReboot(asked.Vm, before.Domain, asked.Hard)
@@ -87,7 +86,7 @@ func (m *powerCommands) planReboot(name string, domain hypervisor.Domain, hard b
 		p.warning = " Its pending changes need stop and start."
 	}
 	p.prepare = func(ctx context.Context) error {
-		return m.awaitReboot(ctx, p, domain, capability.OfDomain(domain).Rebooter)
+		return m.awaitReboot(ctx, p, domain, domain)
 	}
 	if hard {
 		p.action, p.result = "reset "+name, name+" was reset, and is booting."
@@ -156,7 +155,7 @@ func (m *powerCommands) reset(id model.VMID, domain hypervisor.Domain) {
 
 // awaitReboot returns when a VM runs in another domain than old. Until that has ended it asks rebooter, if there is one, again and again.
 // It must not be called in the loop.
-func (m *powerCommands) awaitReboot(ctx context.Context, p *plan, old hypervisor.Domain, rebooter hypervisor.Rebooter) error {
+func (m *powerCommands) awaitReboot(ctx context.Context, p *plan, old hypervisor.Domain, rebooter hypervisor.Domain) error {
 	unfinished := func(why string) error {
 		answer := incomplete(p, p.vm+" "+why)
 		answer.Next = api.Command("status", p.vm)

@@ -7,7 +7,6 @@ import (
 	"holdfast/engine/pool"
 	"holdfast/xen/core/health"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/hypervisor/capability"
 	"holdfast/xen/vm/guestconfig"
 )
 
@@ -51,10 +50,9 @@ func (inv *Inventory) featuresOf(definition hypervisor.Definition) string {
 		return ""
 	}
 	domain, err := inv.cfg.Hypervisor.Find(spec.Name)
-	reporter := capability.OfDomain(domain).Features
-	if err != nil || reporter == nil {
+	if err != nil || domain == nil {
 		return ""
 	}
-	features, _ := reporter.CPUFeatures() // without them, admission demands equal processors
+	features, _ := domain.CPUFeatures() // without them, admission demands equal processors
 	return features
 }

@@ -19,7 +19,6 @@ import (
 	"holdfast/xen/core/todo"
 	"holdfast/xen/disk/space"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/hypervisor/capability"
 	"holdfast/xen/pool/cluster"
 	"holdfast/xen/vm/guest"
 	"holdfast/xen/vm/guestconfig"
@@ -44,7 +43,6 @@ type Config struct {
 	Immovable  func(vm string) bool  // see daemon.Hooks; may be nil
 	Root       string                // the directory that has this machine's /sys; empty: the member is simulated
 
-	ToolstackChecker capability.ToolstackChecker // may be nil
 }
 
 // Inventory is what one member knows of all of them.
@@ -62,7 +60,7 @@ type Inventory struct {
 	applied  uint64 // the pool's position when checkDue was last signalled
 
 	shortOfMemory bool
-	toolstack     *health.Sensor // nil without a ToolstackChecker
+	toolstack     *health.Sensor // nil without a Hypervisor
 
 	load   *cluster.Load // this host's
 	loadAt time.Time
@@ -109,7 +107,7 @@ func New(cfg Config) *Inventory {
 		cfg: cfg, node: cfg.Node, homes: map[homeKey]cluster.HomeState{}, discs: map[model.NodeID][]string{cfg.Node.Self(): nil},
 		specs: map[model.VMID]parsed{}, fitnessDue: make(chan struct{}, 1), checkDue: make(chan struct{}, 1), changed: func() {},
 	}
-	if cfg.ToolstackChecker != nil {
+	if cfg.Hypervisor != nil {
 		inv.toolstack = cfg.Health.Sensor(health.Toolstack, "a request to xenstore or xl")
 	}
 	cfg.Cluster.OnRequest(inv.answer)

@@ -3,7 +3,6 @@ package inventory
 import (
 	"holdfast/engine/model"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/hypervisor/capability"
 )
 
 // Asleep reports whether a VM's guest on this host has suspended to RAM.
@@ -11,11 +10,11 @@ func (inv *Inventory) Asleep(id model.VMID) bool { return inv.asleep[id] }
 
 // scanSleep finds those guests. It is not for the loop.
 func (inv *Inventory) scanSleep() {
-	n, guests := inv.node, map[model.VMID]hypervisor.Sleeper{}
+	n, guests := inv.node, map[model.VMID]hypervisor.Domain{}
 	if n.Do(func() {
 		for _, v := range inv.cfg.Guests.All() {
-			if sleeper := capability.OfDomain(v.State().Domain).Sleeper; sleeper != nil {
-				guests[v.ID()] = sleeper
+			if domain := v.State().Domain; domain != nil {
+				guests[v.ID()] = domain
 			}
 		}
 	}) != nil {

@@ -17,7 +17,7 @@ func (inv *Inventory) watchToolstack() {
 	timeout := 3 * inv.cfg.Health.MaxAge(health.Toolstack)
 	for {
 		ctx, cancel := context.WithTimeout(inv.node.Context(), timeout)
-		err := inv.cfg.ToolstackChecker.CheckToolstack(ctx)
+		err := inv.cfg.Hypervisor.CheckToolstack(ctx)
 		if err == nil {
 			inv.toolstack.Report()
 		} else if ctx.Err() == nil {

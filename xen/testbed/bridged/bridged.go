@@ -73,7 +73,7 @@ func (h *Host) Connected(guests []hypervisor.Definition) (bool, error) {
 	return h.links.Work(bridges)
 }
 
-// NextLinkChange implements capability.LinkWatcher.
+// NextLinkChange implements hypervisor.Hypervisor.
 func (h *Host) NextLinkChange() <-chan struct{} { return h.links.Next() }
 
 // OpenWire implements netprobe.Host.

@@ -16,7 +16,6 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/hypervisor/capability"
 	"holdfast/xen/hypervisor/state"
 )
 
@@ -28,6 +27,8 @@ type Subject struct {
 	Guest hypervisor.Definition
 	// Booted reports whether the guest is up. nil: it is at once.
 	Booted func() bool
+	// ForgetsStops is set for a fake that does not model Domain.RecordStop.
+	ForgetsStops bool
 }
 
 // Run runs each check as a subtest. with sets a host up, and calls check with it.
@@ -130,12 +131,12 @@ func (h *host) memories() (all []hypervisor.Memory) {
 }
 
 func (h *host) requireListed(want bool) {
-	if lister := capability.OfHost(h.hypervisor).Lister; lister != nil {
+	if lister, is := h.hypervisor.(hypervisor.Lister); is {
 		names, err := lister.Domains()
 		require.NoError(h, err)
 		require.Equal(h, want, slices.Contains(names, h.Guest.Name))
 	}
-	if meter := capability.OfHost(h.hypervisor).CPUMeter; meter != nil {
+	if meter, is := h.hypervisor.(hypervisor.CPUMeter); is {
 		times, err := meter.CPUTimes()
 		require.NoError(h, err)
 		require.Equal(h, want, slices.ContainsFunc(times, func(t hypervisor.CPUTime) bool { return t.Name == h.Guest.Name }))
@@ -152,12 +153,12 @@ func (h *host) watch() (await func()) {
 }
 
 // withSource calls use with the source of a guest that has booted.
-func (h *host) withSource(use func(hypervisor.Domain, *capability.Source)) {
+func (h *host) withSource(use func(hypervisor.Domain, hypervisor.Source)) {
 	d := h.boot()
 	s, err := d.Source()
 	require.NoError(h, err)
 	defer func() { require.NoError(h, s.Close()) }()
-	use(d, capability.OfSource(s))
+	use(d, s)
 }
 
 func (h *host) stop(s hypervisor.Source) {
@@ -204,12 +205,12 @@ func destroyed(h *host) {
 }
 
 func stopRecorded(h *host) {
-	recorder := capability.OfDomain(h.create()).StopRecorder
-	if recorder == nil {
+	recorder := h.create()
+	if h.ForgetsStops {
 		return
 	}
 	recorded := func() model.Gen {
-		gen, err := capability.OfDomain(h.find()).StopRecorder.RecordedStop()
+		gen, err := h.find().RecordedStop()
 		require.NoError(h, err)
 		return gen
 	}
@@ -232,7 +233,7 @@ func poweredOff(h *host) {
 }
 
 func suspended(h *host) {
-	h.withSource(func(d hypervisor.Domain, s *capability.Source) {
+	h.withSource(func(d hypervisor.Domain, s hypervisor.Source) {
 		all, err := s.All()
 		require.NoError(h, err)
 		var pages state.Pages
@@ -250,7 +251,7 @@ func suspended(h *host) {
 }
 
 func resumed(h *host) {
-	h.withSource(func(_ hypervisor.Domain, s *capability.Source) { h.stop(s) })
+	h.withSource(func(_ hypervisor.Domain, s hypervisor.Source) { h.stop(s) })
 	h.restartDaemon()
 	d := h.find()
 	require.Equal(h, hypervisor.Suspended, h.state(d))
@@ -259,8 +260,9 @@ func resumed(h *host) {
 }
 
 func markedDirty(h *host) {
-	h.withSource(func(_ hypervisor.Domain, s *capability.Source) {
-		if s.Marker == nil {
+	h.withSource(func(_ hypervisor.Domain, s hypervisor.Source) {
+		marker, is := s.(hypervisor.DirtyMarker)
+		if !is {
 			h.Skip("its source is no DirtyMarker")
 		}
 		all, err := s.All()
@@ -269,7 +271,7 @@ func markedDirty(h *host) {
 		h.stop(s) // so that the guest does not dirty the frame itself
 		_, err = s.Changed()
 		require.NoError(h, err)
-		s.Marker.MarkDirty([]state.Frame{frame})
+		marker.MarkDirty([]state.Frame{frame})
 		changed, err := s.Changed()
 		require.NoError(h, err)
 		require.Contains(h, changed, frame)
@@ -278,14 +280,15 @@ func markedDirty(h *host) {
 }
 
 func refused(h *host) {
-	h.withSource(func(d hypervisor.Domain, s *capability.Source) {
-		if s.Throttler == nil {
+	h.withSource(func(d hypervisor.Domain, s hypervisor.Source) {
+		throttler, is := s.(hypervisor.Throttler)
+		if !is {
 			h.Skip("its source is no Throttler")
 		}
 		h.stop(s)
 		var pages state.Pages
 		tooLarge := errors.New("too large")
-		_, err := s.Throttler.TakeWithin(&pages, func([]state.Frame) error { return tooLarge })
+		_, err := throttler.TakeWithin(&pages, func([]state.Frame) error { return tooLarge })
 		require.ErrorIs(h, err, tooLarge)
 		require.Zero(h, pages.Len())
 		require.NoError(h, s.Resume())
@@ -297,10 +300,7 @@ func marks(h *host) {
 	nics, err := h.boot().NICs()
 	require.NoError(h, err)
 	require.NotEmpty(h, nics)
-	nic, limit := nics[0], 1
-	if full, is := nic.(capability.FullNIC); is {
-		limit = full.Marks()
-	}
+	nic, limit := nics[0], nics[0].Marks()
 	require.NoError(h, nic.Hold())
 	for range limit {
 		require.NoError(h, nic.Mark())

@@ -37,6 +37,8 @@ func TestMachine(t *testing.T) {
 				Open:   func() (hypervisor.Hypervisor, error) { return m.StartProcess().Hypervisor(), nil },
 				Guest:  hypervisor.Definition{Name: "db"},
 				Booted: func() bool { time.Sleep(2 * time.Second); return true }, // its boot takes a fixed, virtual time
+
+				ForgetsStops: true,
 			})
 		})
 	})

@@ -104,3 +104,12 @@ func (d *domain) Twin() (hypervisor.Twin, error) {
 	}
 	return d.twin, nil
 }
+
+// RTC implements hypervisor.Domain.
+func (*domain) RTC() hypervisor.RealTimeClock { return nil }
+
+// AgentPort implements hypervisor.Domain.
+func (*domain) AgentPort() hypervisor.AgentPort { return nil }
+
+// DeviceModelMeter implements hypervisor.Domain.
+func (*domain) DeviceModelMeter() hypervisor.DeviceModelMeter { return nil }

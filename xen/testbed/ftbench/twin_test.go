@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"sync"
 
-	"holdfast/xen/hypervisor"
 	"holdfast/xen/hypervisor/state"
 )
 
@@ -20,8 +19,6 @@ type twin struct {
 	version uint64 // of the last checkpoint
 	wrong   error  // the first failed spot check
 }
-
-var _ hypervisor.Configurable = (*twin)(nil)
 
 func newTwin(memory ram, lossy bool) *twin {
 	t := &twin{memory: memory, lossy: lossy}
@@ -69,3 +66,6 @@ func (t *twin) Load(*state.Machine) error {
 	return errors.New("no failover is expected in the benchmark")
 }
 func (t *twin) Close() error { return nil }
+
+func (*twin) MissingFeatures() ([]string, error) { return nil, nil }
+func (*twin) ResumesTransparent() bool           { return false }

@@ -5,7 +5,6 @@ import (
 	"errors"
 
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/hypervisor/capability"
 )
 
 func (h host) CheckToolstack(ctx context.Context) error {
@@ -20,7 +19,7 @@ func (m *Machine) KillDeviceModel(name string) bool {
 func (h domainHandle) CheckDeviceModel(context.Context) error {
 	return h.call(func() error {
 		if h.d.modelExited {
-			return errors.Join(hypervisor.ErrBroken, capability.ErrDeviceModelExited)
+			return errors.Join(hypervisor.ErrBroken, hypervisor.ErrDeviceModelExited)
 		}
 		return nil
 	})

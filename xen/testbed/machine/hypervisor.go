@@ -197,7 +197,7 @@ func (h domainHandle) Traits() (hypervisor.Traits, error) {
 	return hypervisor.Traits{UUID: "00000000-0000-4000-8000-000000000001", Memory: 1 << 20}, h.set(func() {})
 }
 
-// DiskProperties implements hypervisor.DiskReporter.
+// DiskProperties implements hypervisor.Domain.
 func (h domainHandle) DiskProperties() (map[string]hypervisor.DiskProperties, error) {
 	return map[string]hypervisor.DiskProperties{diskName: {SectorSize: 512, WriteThrough: h.d.vm.spec.WriteThrough}}, h.p.touch()
 }

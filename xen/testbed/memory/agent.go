@@ -8,7 +8,7 @@ import (
 	"io"
 	"net"
 
-	"holdfast/xen/hypervisor/capability"
+	"holdfast/xen/hypervisor"
 )
 
 // atAgent is where the first page has the state of the guest agent, so that a twin resumes frozen if its guest was.
@@ -59,7 +59,7 @@ func (d *Domain) agentState() byte {
 // OpenAgent returns the agent's serial port.
 func (d *Domain) OpenAgent() (io.ReadWriteCloser, error) {
 	if d.agentState() == agentAbsent {
-		return nil, capability.ErrNoAgent
+		return nil, hypervisor.ErrNoAgent
 	}
 	daemon, guest := net.Pipe()
 	go func() {

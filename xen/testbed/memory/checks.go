@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/hypervisor/capability"
 )
 
 // HangToolstack makes CheckToolstack wait, or lets it continue.
@@ -28,15 +27,15 @@ func (d *Domain) CheckDeviceModel(ctx context.Context) error {
 	case !d.modelExited.Load():
 		return waitWhile(ctx, &d.modelHangs)
 	case d.noDrivers.Load():
-		return errors.Join(hypervisor.ErrBroken, capability.ErrDeviceModelExited)
+		return errors.Join(hypervisor.ErrBroken, hypervisor.ErrDeviceModelExited)
 	}
-	return capability.ErrDeviceModelExited
+	return hypervisor.ErrDeviceModelExited
 }
 
 // GrowDeviceModel sets what DeviceModelExcess returns.
 func (d *Domain) GrowDeviceModel(share float64) { d.modelExcess.Store(&share) }
 
-// DeviceModelExcess implements capability.DeviceModelMeter.
+// DeviceModelExcess implements hypervisor.DeviceModelMeter.
 func (d *Domain) DeviceModelExcess() (float64, error) {
 	if share := d.modelExcess.Load(); share != nil {
 		return *share, nil

@@ -8,10 +8,10 @@ import (
 // RemoveDrivers makes the guest one that cannot be asked to reboot.
 func (d *Domain) RemoveDrivers() { d.noDrivers.Store(true) }
 
-// CanReboot implements hypervisor.Rebooter.
+// CanReboot implements hypervisor.Domain.
 func (d *Domain) CanReboot() (bool, error) { return !d.noDrivers.Load(), nil }
 
-// AskToReboot implements hypervisor.Rebooter. A guest that would not power off does not reboot either.
+// AskToReboot implements hypervisor.Domain. A guest that would not power off does not reboot either.
 func (d *Domain) AskToReboot() error {
 	if d.host.fail(Ending) == nil {
 		d.Reboot()
@@ -22,10 +22,10 @@ func (d *Domain) AskToReboot() error {
 // SetAsleep sets what Sleeps reports.
 func (d *Domain) SetAsleep(asleep bool) { d.asleep.Store(asleep) }
 
-// Sleeps implements hypervisor.Sleeper.
+// Sleeps implements hypervisor.Domain.
 func (d *Domain) Sleeps() (bool, error) { return d.asleep.Load(), nil }
 
-// ChangeDisc implements hypervisor.DiscChanger.
+// ChangeDisc implements hypervisor.Domain.
 func (d *Domain) ChangeDisc(image string) error {
 	if d.isGone() {
 		return hypervisor.ErrGone
@@ -46,11 +46,11 @@ func DiscImage(label string) []byte {
 	return image
 }
 
-// RecordStop implements hypervisor.StopRecorder.
+// RecordStop implements hypervisor.Domain.
 func (d *Domain) RecordStop(gen model.Gen) error {
 	d.stoppedIn.Store(uint64(gen))
 	return nil
 }
 
-// RecordedStop implements hypervisor.StopRecorder.
+// RecordedStop implements hypervisor.Domain.
 func (d *Domain) RecordedStop() (model.Gen, error) { return model.Gen(d.stoppedIn.Load()), nil }

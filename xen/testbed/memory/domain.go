@@ -448,3 +448,12 @@ func (d *Domain) Platform() string {
 }
 
 func (t twin) Close() error { return nil }
+
+// RTC implements hypervisor.Domain.
+func (d *Domain) RTC() hypervisor.RealTimeClock { return d }
+
+// AgentPort implements hypervisor.Domain.
+func (d *Domain) AgentPort() hypervisor.AgentPort { return d }
+
+// DeviceModelMeter implements hypervisor.Domain.
+func (d *Domain) DeviceModelMeter() hypervisor.DeviceModelMeter { return d }

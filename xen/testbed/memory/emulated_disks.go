@@ -12,3 +12,6 @@ func (d *Domain) RedirectDisks(serve func(hypervisor.EmulatedDisk) (string, erro
 	}
 	return nil
 }
+
+// DiskProperties implements hypervisor.Domain. These guests are told nothing about their disks.
+func (*Domain) DiskProperties() (map[string]hypervisor.DiskProperties, error) { return nil, nil }

@@ -421,3 +421,6 @@ func (n *Network) Taken() uint64 { return n.taken.Load() }
 
 // AnsweredAgain returns the newest count that left a host because it had come there with a checkpoint; 0: none.
 func (n *Network) AnsweredAgain() uint64 { return n.again.Load() }
+
+// NextLinkChange returns nil: the host does not tell of changes.
+func (*Host) NextLinkChange() <-chan struct{} { return nil }

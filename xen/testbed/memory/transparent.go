@@ -110,8 +110,6 @@ func (s *transparentSource) TakeWithin(pages *state.Pages, admit func([]state.Fr
 	return machine, err
 }
 
-var _ hypervisor.TransparentTwin = twin{}
-
 func (t twin) ResumesTransparent() bool { return t.d.host.Transparency().Offered }
 
 func (t twin) checkTransparent(machine *state.Machine) error {

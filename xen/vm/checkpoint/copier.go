@@ -10,7 +10,6 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/api"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/hypervisor/capability"
 	"holdfast/xen/hypervisor/frameset"
 	"holdfast/xen/hypervisor/state"
 	"holdfast/xen/vm/checkpoint/replica"
@@ -23,8 +22,8 @@ type copier struct {
 	ctx   context.Context
 	guest Guest
 
-	memory      *capability.Source // nil: dirty pages are not logged
-	allowed     bool               // memory may stop the guest transparently
+	memory      *guestMemory // nil: dirty pages are not logged
+	allowed     bool         // memory may stop the guest transparently
 	pages       state.Pages
 	buffers     sendBuffers
 	twin        uint64        // the twin that has the guest's memory, but for the next three and what was dirtied since; 0: none
@@ -119,7 +118,7 @@ func (c *copier) close() {
 
 // open begins to take the guest's state from a source.
 func (c *copier) open(memory hypervisor.Source) {
-	if c.memory = capability.OfSource(memory); c.memory.Meter != nil {
+	if c.memory = newGuestMemory(memory); c.memory.Meter != nil {
 		c.memory.Meter.KeepLog(c.keepLog)
 		c.realTime = true
 		c.meter.begin(c.memory.Meter, processCPU, &c.Env.Stall)

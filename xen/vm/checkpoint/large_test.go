@@ -14,7 +14,6 @@ import (
 	"holdfast/xen/core/metrics"
 	"holdfast/xen/core/node/nodetest"
 	"holdfast/xen/dom0/capture"
-	"holdfast/xen/hypervisor/capability"
 	"holdfast/xen/hypervisor/state"
 	"holdfast/xen/testbed/fakexen"
 	"holdfast/xen/vm/checkpoint/budget"
@@ -66,7 +65,7 @@ func firstCopyHeap(t testing.TB, pages state.Frame) float64 {
 	fake.Touch(state.Range{First: pages / 2, End: pages})
 	account := budget.New(64 << 20).Account()
 	c := NewSource(ctx, Config{Env: env, Worker: &worker.Queue{}, Account: &account, Links: toReceiver{receiver: receiver}}, nil).copier
-	c.memory = capability.OfSource(memory)
+	c.memory = newGuestMemory(memory)
 	c.cooperative.Store(true)
 	defer c.close()
 	require.ErrorIs(t, c.firstCopy(ctx, 1, 2), replica.ErrClosed)

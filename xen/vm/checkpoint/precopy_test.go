@@ -12,7 +12,6 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/hypervisor/capability"
 	"holdfast/xen/hypervisor/state"
 	"holdfast/xen/vm/checkpoint/replica"
 )
@@ -52,7 +51,7 @@ func TestWhatWasNotConfirmedIsStillLacking(t *testing.T) {
 	const memory = (replica.Window - 1) * state.PartPages
 	const end = memory + 4*replica.Window*state.PartPages
 	sender := replica.NewSender(t.Context(), replica.Hello{}, silent, func(model.Epoch) {}, func() {})
-	c := &copier{shared: &shared{}, memory: capability.OfSource(&holed{memory: memory, end: end, last: sender.Close})}
+	c := &copier{shared: &shared{}, memory: newGuestMemory(&holed{memory: memory, end: end, last: sender.Close})}
 	c.sender.Store(sender)
 	var all []state.Frame
 	for f := range state.Frame(end) {

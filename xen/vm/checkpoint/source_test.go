@@ -16,7 +16,6 @@ import (
 	"holdfast/xen/core/metrics"
 	"holdfast/xen/core/node/nodetest"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/hypervisor/capability"
 	"holdfast/xen/hypervisor/state"
 	"holdfast/xen/vm/checkpoint/budget"
 	"holdfast/xen/vm/checkpoint/replica"
@@ -92,7 +91,7 @@ func pairedSource(t *testing.T) (*Source, *recordedGuest) {
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
-	s.used, s.copier.memory = true, capability.OfSource(guest)
+	s.used, s.copier.memory = true, newGuestMemory(guest)
 	s.copier.buffers.open(&account)
 	s.copier.sender.Store(replica.NewSender(t.Context(), replica.Hello{}, unreachable, func(model.Epoch) {}, func() {}))
 	return s, guest

@@ -13,7 +13,6 @@ import (
 	"holdfast/xen/api"
 	"holdfast/xen/core/events"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/hypervisor/capability"
 	"holdfast/xen/hypervisor/state"
 	"holdfast/xen/vm/checkpoint/replica"
 )
@@ -53,7 +52,7 @@ type Standby struct {
 // image is the twin's memory. It belongs to the VM's worker, and to the one connection that has passed the gate.
 type image struct {
 	created  chan struct{} // closed when domain or failure is set
-	domain   capability.Twin
+	domain   hypervisor.Twin
 	failure  error
 	declines bool           // see DeclineTransparent
 	answer   replica.Answer // about transparent checkpoints; it is set with domain
@@ -78,8 +77,8 @@ func (s *Standby) DeclineTransparent() { s.image.declines = true }
 // Created gives the standby its domain's memory, or the reason why there is none. It is for the worker.
 func (s *Standby) Created(domain hypervisor.Twin, err error) {
 	if s.image.failure = err; err == nil {
-		s.image.domain, s.image.answer = capability.OfTwin(domain), replica.Declined
-		if twin := s.image.domain.Transparent; twin != nil && !s.image.declines && twin.ResumesTransparent() {
+		s.image.domain, s.image.answer = domain, replica.Declined
+		if domain != nil && !s.image.declines && domain.ResumesTransparent() {
 			s.image.answer = replica.Accepted
 		}
 	} else {
@@ -224,18 +223,16 @@ func (m *image) write(c *replica.Checkpoint) error {
 			return err
 		}
 	}
-	if m.domain.Configurable != nil {
-		if err := m.domain.Configurable.Configure(&c.Machine); err != nil {
-			return err
-		}
+	if err := m.domain.Configure(&c.Machine); err != nil {
+		return err
 	}
 	return m.checkFeatures()
 }
 
 // checkFeatures sets missingFeatures at the first checkpoint of a copy. Those of a running guest never change.
 func (m *image) checkFeatures() (err error) {
-	if m.epoch == 0 && m.domain.Features != nil {
-		m.missingFeatures, err = m.domain.Features.MissingFeatures()
+	if m.epoch == 0 {
+		m.missingFeatures, err = m.domain.MissingFeatures()
 	}
 	return err
 }
@@ -276,7 +273,7 @@ func (s *Standby) IsCorrupt() bool { return s.image.corrupt != nil }
 func (s *Standby) HandOver() hypervisor.Twin {
 	s.gate.closeReceiver()
 	s.cfg.Account.Close()
-	return s.image.domain.Twin
+	return s.image.domain
 }
 
 // Close releases everything, once the standby's context has ended.

@@ -8,7 +8,6 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/core/events"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/hypervisor/capability"
 	"holdfast/xen/vm/guestagent"
 )
 
@@ -28,8 +27,11 @@ type agent struct {
 }
 
 func (i *instance) startAgent() {
-	port := capability.OfDomain(i.Domain).Agent
-	if port == nil || !i.agent.hasPort {
+	if i.Domain == nil || !i.agent.hasPort {
+		return
+	}
+	port := i.Domain.AgentPort()
+	if port == nil {
 		return
 	}
 	i.agent.client = guestagent.New(port.OpenAgent)

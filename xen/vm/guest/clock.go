@@ -8,7 +8,6 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/core/node"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/hypervisor/capability"
 	"holdfast/xen/vm/guestconfig"
 )
 
@@ -56,8 +55,8 @@ func (v *VM) clockOffset(configured guestconfig.Clock) (seconds int64, found boo
 
 // restoreClock precedes a boot. It is for the worker, which has read the clock of the previous guest by now.
 func (i *instance) restoreClock() error {
-	rtc := capability.OfDomain(i.Domain).Clock
-	if rtc == nil || !i.clock.exists {
+	rtc := i.rtc()
+	if rtc == nil {
 		return nil
 	}
 	var seconds int64
@@ -77,8 +76,8 @@ func (i *instance) pollClock() {
 
 // readClock is for the monitor or the worker, once the guest has run.
 func (i *instance) readClock() {
-	rtc := capability.OfDomain(i.Domain).Clock
-	if rtc == nil || !i.clock.exists {
+	rtc := i.rtc()
+	if rtc == nil {
 		return
 	}
 	seconds, err := rtc.ClockOffset()
@@ -134,4 +133,12 @@ func (v *VM) storeClock(next *storedClock) {
 			v.unstoredClock = nil
 		}
 	})
+}
+
+// rtc returns the guest's clock chip, or nil if it has none.
+func (i *instance) rtc() hypervisor.RealTimeClock {
+	if i.Domain == nil || !i.clock.exists {
+		return nil
+	}
+	return i.Domain.RTC()
 }

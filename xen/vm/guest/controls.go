@@ -7,7 +7,6 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/core/events"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/hypervisor/capability"
 	"holdfast/xen/vm/guestconfig"
 )
 
@@ -51,16 +50,12 @@ func (d *domain) changeDisc(image string) (missing error) {
 	if d.Domain == nil { // it could not be created
 		return nil
 	}
-	changer := capability.OfDomain(d.Domain).DiscChanger
-	if changer == nil {
-		return errors.New("the hypervisor cannot change the disc of a running guest")
-	}
 	if image != "" {
 		if _, missing = os.Stat(image); missing != nil {
 			image = ""
 		}
 	}
-	if err := changer.ChangeDisc(image); err != nil && !errors.Is(err, hypervisor.ErrGone) {
+	if err := d.Domain.ChangeDisc(image); err != nil && !errors.Is(err, hypervisor.ErrGone) {
 		return err
 	}
 	return missing

@@ -2,7 +2,6 @@ package guest
 
 import (
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/hypervisor/capability"
 )
 
 // CPUFeatures returns those that the guest on this host was given, or "" if none runs or they are not known.
@@ -15,11 +14,10 @@ func (v *VM) CPUFeatures() string {
 
 // featuresOf reads those of a domain. It is not for the loop.
 func (v *VM) featuresOf(d hypervisor.Domain) string {
-	reporter := capability.OfDomain(d).Features
-	if reporter == nil {
+	if d == nil {
 		return ""
 	}
-	features, err := reporter.CPUFeatures()
+	features, err := d.CPUFeatures()
 	v.env.Failed("read the guest's CPU features", err)
 	return features
 }

@@ -10,7 +10,6 @@ import (
 	"holdfast/xen/core/health"
 	"holdfast/xen/core/node"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/hypervisor/capability"
 )
 
 // deviceModelInterval is how often the device model of a guest or twin at level ft has to respond. The others are asked in every
@@ -22,8 +21,8 @@ const deviceModelInterval = 5 * time.Second
 // Only an exit restarts a guest. A QEMU that does not respond may be waiting for a disk, so it is reported. At level ft it also fails
 // the next checkpoint, and the guest then resumes on its secondary.
 type deviceModel struct {
-	checker capability.DeviceModelChecker // nil: there is nothing to check
-	ctx     context.Context               // ends with the domain's use
+	checker hypervisor.Domain // nil: there is nothing to check
+	ctx     context.Context   // ends with the domain's use
 	// onExit is called after each check that finds it gone.
 	onExit func(guestIsDead bool)
 
@@ -36,7 +35,7 @@ type deviceModel struct {
 func newDeviceModel(ctx context.Context, d hypervisor.Domain, onExit func(guestIsDead bool)) deviceModel {
 	now := time.Now()
 	return deviceModel{
-		checker: capability.OfDomain(d).DeviceModel, ctx: ctx, onExit: onExit, responded: now,
+		checker: d, ctx: ctx, onExit: onExit, responded: now,
 		growth: growth{nextAttempt: now.Add(settleTime)},
 	}
 }
@@ -55,7 +54,7 @@ func (m *deviceModel) check(n *node.Node) {
 			case m.ctx.Err() != nil:
 			case err == nil:
 				m.responded = time.Now()
-			case errors.Is(err, capability.ErrDeviceModelExited):
+			case errors.Is(err, hypervisor.ErrDeviceModelExited):
 				m.exited = true
 				m.onExit(errors.Is(err, hypervisor.ErrBroken))
 			default:
@@ -148,7 +147,7 @@ func (v *VM) canResumeElsewhere() bool {
 // deviceModelExited replaces the twin, which could not resume.
 func (t *twin) deviceModelExited(bool) {
 	if t.Current() {
-		t.Corrupt("its twin has lost its device model", capability.ErrDeviceModelExited)
+		t.Corrupt("its twin has lost its device model", hypervisor.ErrDeviceModelExited)
 	}
 }
 
@@ -165,7 +164,7 @@ func (t *twin) acceptGuest(sealed model.Event) {
 		env.Node.Post(func() {
 			switch {
 			case !t.Current():
-			case errors.Is(err, capability.ErrDeviceModelExited):
+			case errors.Is(err, hypervisor.ErrDeviceModelExited):
 				t.deviceModelExited(true)
 			case hangs: // if the twin stayed, each further attempt would suspend the guest for as long
 				t.Corrupt("the device model of its twin does not respond", err)

@@ -7,7 +7,6 @@ import (
 	"holdfast/engine/pool"
 	"holdfast/xen/core/events"
 	"holdfast/xen/core/node"
-	"holdfast/xen/hypervisor/capability"
 )
 
 // Without the package holdfast-qemu, QEMU leaks a little with each checkpoint. Only its end returns that memory, and the twin has a
@@ -29,7 +28,7 @@ const (
 
 // growth is what is known and has been done about the memory of a running guest's device model. It belongs to the loop.
 type growth struct {
-	excess     float64  // see capability.DeviceModelMeter
+	excess     float64  // see hypervisor.DeviceModelMeter
 	first      *float64 // the first excess that this daemon measured, or nil
 	measuredAt time.Time
 	measuring  bool
@@ -92,7 +91,10 @@ func (i *instance) measureDeviceModel() {
 		return
 	}
 	g.measuredAt = time.Now()
-	meter, env := capability.DeviceModelMeterOf(i.Domain), i.vm.env
+	if i.Domain == nil {
+		return
+	}
+	meter, env := i.Domain.DeviceModelMeter(), i.vm.env
 	if meter == nil {
 		return
 	}

@@ -16,7 +16,6 @@ import (
 	"holdfast/xen/core/metrics"
 	"holdfast/xen/core/node"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/hypervisor/capability"
 	"holdfast/xen/vm/checkpoint"
 	"holdfast/xen/vm/checkpoint/budget"
 	"holdfast/xen/vm/guestconfig"
@@ -194,7 +193,7 @@ func (h *Host) Run() {
 		return
 	}
 	go func() {
-		for h.uplink.AwaitCheck(capability.NextLinkChange(h.cfg.Hypervisor)) {
+		for h.uplink.AwaitCheck(h.cfg.Hypervisor.NextLinkChange()) {
 			var guests []hypervisor.Definition
 			if list := func() { guests = h.definitions() }; !n.TryInline(list) && n.Do(list) != nil {
 				return

@@ -12,7 +12,6 @@ import (
 	"holdfast/xen/api"
 	"holdfast/xen/core/events"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/hypervisor/capability"
 	"holdfast/xen/vm/checkpoint"
 	"holdfast/xen/vm/guestconfig"
 	"holdfast/xen/vm/guestnet"
@@ -134,8 +133,8 @@ func (v *VM) boot(e *model.Effect) {
 // preparePlatform gives a domain that is about to boot what a physical machine would remember. A failure does not keep the VM down: the
 // toolstack's random ID only makes the guest cautious. It is for the worker.
 func (i *instance) preparePlatform(generationID [16]byte) {
-	if setter := capability.OfDomain(i.Domain).GenerationID; setter != nil {
-		i.vm.env.Failed("set the VM Generation ID", setter.SetGenerationID(generationID))
+	if i.Domain != nil {
+		i.vm.env.Failed("set the VM Generation ID", i.Domain.SetGenerationID(generationID))
 	}
 	i.vm.env.Failed("set the guest's clock", i.restoreClock())
 }

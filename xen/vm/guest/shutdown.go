@@ -7,7 +7,6 @@ import (
 	"holdfast/xen/core/events"
 	"holdfast/xen/core/node"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/hypervisor/capability"
 )
 
 // ShutdownTime is a VM's document with the time that the newest stop allows its guest. It is in the pool's log before the stop is, so
@@ -73,19 +72,15 @@ func (i *instance) recordStop(gen model.Gen) {
 
 // writeStop is for the monitor or the worker. It repeats a write that may have overwritten the other one's newer generation.
 func (i *instance) writeStop() {
-	recorder := capability.OfDomain(i.Domain).StopRecorder
-	for written := uint64(0); recorder != nil && i.ctx.Err() == nil && written != i.stoppedIn.Load(); {
+	for written := uint64(0); i.Domain != nil && i.ctx.Err() == nil && written != i.stoppedIn.Load(); {
 		written = i.stoppedIn.Load()
-		i.vm.env.Failed("record that the VM is stopped", recorder.RecordStop(model.Gen(written)))
+		i.vm.env.Failed("record that the VM is stopped", i.Domain.RecordStop(model.Gen(written)))
 	}
 }
 
 // forgetStop voids the record of a guest that is being taken in, and may have belonged to another VM. It is for the worker.
 func forgetStop(d hypervisor.Domain) error {
-	if recorder := capability.OfDomain(d).StopRecorder; recorder != nil {
-		return recorder.RecordStop(0)
-	}
-	return nil
+	return d.RecordStop(0)
 }
 
 // inheritShutdown continues a shutdown that an earlier daemon has begun, and returns the flags for the EventInstance.
@@ -104,11 +99,10 @@ func (i *instance) inheritShutdown() model.Flags {
 // hasRecordedStop ignores a record that is older than the instance's generation. An earlier release has kept that guest, and it may have
 // run for months since.
 func (i *instance) hasRecordedStop() bool {
-	recorder := capability.OfDomain(i.Domain).StopRecorder
-	if recorder == nil {
+	if i.Domain == nil {
 		return false
 	}
-	gen, err := recorder.RecordedStop()
+	gen, err := i.Domain.RecordedStop()
 	i.vm.env.Failed("find out whether the VM was stopped", err)
 	return err == nil && gen != 0 && gen >= i.gen
 }

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/hypervisor/capability"
 )
 
 // A write to an emulated disk must not complete in dom0's page cache (R4), so QEMU is made a write-through NBD client of the daemon.
@@ -20,12 +19,12 @@ const writeThroughRetry = 30 * time.Second
 // setWriteThrough switches a domain's emulated disks, and reports whether none is left with a cache. It is for the worker.
 func (v *VM) setWriteThrough(ctx context.Context, d hypervisor.Domain) bool {
 	var err error
-	switch redirector := capability.OfDomain(d).DiskRedirector; {
-	case redirector == nil:
+	switch {
+	case d == nil:
 	case v.volume != nil:
-		err = redirector.RedirectDisks(func(e hypervisor.EmulatedDisk) (string, error) { return v.volume.ServeEmulated(ctx, e) })
+		err = d.RedirectDisks(func(e hypervisor.EmulatedDisk) (string, error) { return v.volume.ServeEmulated(ctx, e) })
 	case v.shared != nil:
-		err = errors.Join(v.shared.ResumeEmulated(), redirector.RedirectDisks(v.shared.ServeEmulated))
+		err = errors.Join(v.shared.ResumeEmulated(), d.RedirectDisks(v.shared.ServeEmulated))
 	}
 	if errors.Is(err, hypervisor.ErrGone) || errors.Is(err, hypervisor.ErrBroken) { // nothing emulates a disk any more
 		return true

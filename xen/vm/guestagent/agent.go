@@ -18,7 +18,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"holdfast/xen/hypervisor/capability"
+	"holdfast/xen/hypervisor"
 )
 
 const (
@@ -69,7 +69,7 @@ func (a *Agent) Watch(ctx context.Context, report func(State)) {
 	for checkedAt := began; ; {
 		next, withAddresses := state, time.Since(addressesAt) >= addressInterval
 		addresses, err := a.check(ctx, withAddresses)
-		if absences++; !errors.Is(err, capability.ErrNoAgent) {
+		if absences++; !errors.Is(err, hypervisor.ErrNoAgent) {
 			absences = 0
 		}
 		switch {

@@ -13,7 +13,6 @@ import (
 	"holdfast/xen/core/node"
 	"holdfast/xen/core/todo"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/hypervisor/capability"
 )
 
 // Lease returns the times of the lease on Xen. They are no setting, because safety depends on both homes of a VM having the same:
@@ -32,8 +31,9 @@ type Config struct {
 	Events     *events.Log
 	Metrics    *metrics.Set
 	Hypervisor hypervisor.Hypervisor // nil on a witness
-	// Capabilities are the hypervisor's. Without Watchdog and SharedStorage no such VM runs here.
-	Capabilities capability.Host
+	// Without the hypervisor's Watchdog and Storage no such VM runs here.
+	Watchdog hypervisor.Watchdog
+	Storage  hypervisor.SharedStorage
 	// State is the folder for what must survive a reset, and Boot tells one boot of the machine from another.
 	State, Boot string
 	// Sockets is the folder in which emulated disks are served.
@@ -67,7 +67,7 @@ type Host struct {
 func New(cfg Config) *Host {
 	h := &Host{cfg: cfg, node: cfg.Node, joining: map[string]bool{}}
 	cfg.Node.Handle(h.perform, model.EffectWatchdogNext, model.EffectWatchdogKeep, model.EffectWatchdogOff)
-	device, storage := cfg.Capabilities.Watchdog, cfg.Capabilities.SharedStorage
+	device, storage := cfg.Watchdog, cfg.Storage
 	if device == nil || storage == nil {
 		return h
 	}

@@ -11,7 +11,6 @@ import (
 	"holdfast/xen/core/node"
 	"holdfast/xen/disk"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/hypervisor/capability"
 	"holdfast/xen/vm/guestconfig"
 )
 
@@ -60,10 +59,10 @@ func (c *Config) describe(path string, config guestconfig.Disk, told hypervisor.
 
 // toldProperties returns what the guest of a domain was told, by disk. domain may be nil.
 func toldProperties(domain hypervisor.Domain) (map[string]hypervisor.DiskProperties, error) {
-	if reporter := capability.OfDomain(domain).DiskReporter; reporter != nil {
-		return reporter.DiskProperties()
+	if domain == nil {
+		return nil, nil
 	}
-	return nil, nil
+	return domain.DiskProperties()
 }
 
 func nthDisk(disks *hypervisor.Disks, n int) *hypervisor.Disk {

@@ -1,15 +1,9 @@
-package capability
+package hypervisor
 
 import (
 	"errors"
 	"io"
 )
-
-// GenerationIDSetter is a domain that may have Microsoft's VM Generation ID, by which a guest notices that its disks have gone back in time.
-type GenerationIDSetter interface {
-	// SetGenerationID comes before the guest's firmware has run. It does nothing if the guest has no such ID.
-	SetGenerationID(id [16]byte) error
-}
 
 // RealTimeClock is an HVM domain's clock chip. Its offset is how many seconds it is ahead of UTC.
 type RealTimeClock interface {
