@@ -317,6 +317,7 @@ type NIC interface {
 	// Mark remembers the end of an epoch, if output waits at all. Release lets go what lies before the oldest mark, if there is one.
 	// A NIC holds as many unreleased marks as Marks says. One more is an error.
 	Mark() error
+	// Marks never changes. Hold, Pass and Drop forget all marks.
 	Marks() int
 	Release() error
 	// Pass lets everything go, now and from now on.

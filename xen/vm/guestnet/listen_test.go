@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"holdfast/xen/hypervisor"
 )
 
 // plainNIC has sent something or not, and is no AckDetector.
@@ -53,3 +55,7 @@ func TestOnlyStreamsAtBarriersArePaced(t *testing.T) {
 	streaming.hasOutput = true
 	require.Equal(t, anyOutput, listen(nics, true, nil), "with checkpoints")
 }
+
+func (*plainNIC) Marks() int                   { return 1 }
+func (*plainNIC) Back() error                  { return nil }
+func (*plainNIC) Tell(hypervisor.Tunnel) error { return nil }

@@ -32,18 +32,14 @@ func NewListener(nics []NIC) *Listener { return &Listener{nics: nics} }
 
 // Checkpointed drops the packets that a checkpoint has made obsolete.
 func (l *Listener) Checkpointed() {
-	_ = Each(l.nics, func(nic Mirrorer) error { nic.Forget(); return nil })
+	_ = Each(l.nics, func(nic NIC) error { nic.Forget(); return nil })
 }
 
 // Said returns, by NIC, the guest's recent packets that may be sent twice. It is called while the guest is suspended.
 func Said(nics []NIC) [][][]byte {
 	var all [][][]byte
 	for _, nic := range nics {
-		var said [][]byte
-		if m, can := nic.(Mirrorer); can {
-			said = m.Said()
-		}
-		all = append(all, said)
+		all = append(all, nic.Said())
 	}
 	return all
 }
@@ -59,23 +55,23 @@ func (p *Port) pollMirroring(twin *Listener) {
 	case o != nil:
 		if o.replays == 0 && (o.mirrored == nil || *o.mirrored != want) {
 			o.mirrored = &want
-			p.onMirrorers(o.nics, "mirror packets to the other host", func(nic Mirrorer) error { return nic.Tell(want) })
+			p.configureMirroring(o.nics, "mirror packets to the other host", func(nic NIC) error { return nic.Tell(want) })
 		}
 	case twin == nil || c.Primary == n.Self():
 	case twin.tunnel != want && !(paired && want == none): // just when the primary is silent, the twin needs what it has received
 		twin.tunnel = want
-		p.onMirrorers(twin.nics, "receive mirrored packets", func(nic Mirrorer) error { return nic.Hear(want) })
+		p.configureMirroring(twin.nics, "receive mirrored packets", func(nic NIC) error { return nic.Hear(want) })
 	default:
 		// Switches flood what they cannot deliver to a dead port. Listening for that starts now, so that the failover need not wait.
 		alert := n.Overdue(c.Primary) && n.Silence(c.Primary) < n.Settings().Timing.SuspectAfter+ReconnectTime
 		if alert != twin.alert {
 			twin.alert = alert
-			p.onMirrorers(twin.nics, "listen for the guest's clients", func(nic Mirrorer) error { return nic.Alert(alert) })
+			p.configureMirroring(twin.nics, "listen for the guest's clients", func(nic NIC) error { return nic.Alert(alert) })
 		}
 	}
 }
 
-func (p *Port) onMirrorers(nics []NIC, what string, do func(Mirrorer) error) {
+func (p *Port) configureMirroring(nics []NIC, what string, do func(NIC) error) {
 	p.mirroring.Add(func() { p.env.Failed(what, Each(nics, do)) })
 }
 
@@ -83,23 +79,19 @@ func (p *Port) onMirrorers(nics []NIC, what string, do func(Mirrorer) error) {
 // checkpoint, by NIC: the lost host may not have released those packets. ctx is the instance's.
 func (o *Output) Replay(ctx context.Context, said [][][]byte) {
 	for i, nic := range o.nics {
-		m, can := nic.(Mirrorer)
-		if !can {
-			continue
-		}
 		var own [][]byte
 		if len(said) == len(o.nics) { // else it is unknown which is which: a guest unplugs emulated NICs
 			own = said[i]
 		}
 		o.replays++
 		go func() {
-			o.port.replay(ctx, m, own)
+			o.port.replay(ctx, nic, own)
 			o.port.env.Node.Post(func() { o.replays-- })
 		}()
 	}
 }
 
-func (p *Port) replay(ctx context.Context, nic Mirrorer, said [][]byte) {
+func (p *Port) replay(ctx context.Context, nic NIC, said [][]byte) {
 	limited, cancel := context.WithTimeout(ctx, ReconnectTime)
 	defer cancel()
 	packets, err := nic.Repeat(limited, said)

@@ -9,7 +9,6 @@
 package guestnet
 
 import (
-	"context"
 	"errors"
 
 	"holdfast/engine/model"
@@ -28,37 +27,17 @@ type Network interface {
 	Drop(model.VMID) error
 }
 
-// NIC is a guest's network interface with its plug. hypervisor.NIC describes the methods. Only Spoke must not block.
-type NIC interface {
-	Hold() error
-	Mark() error
-	Release() error
-	Pass() error
-	Drop() error
-	Shut() error
-	Remove() error
-	Announce() error
-	HasOutput(then func()) bool
-}
-
-// MultiMarker is a NIC whose plug says how many marks it holds. They form a FIFO: Release lets the output before the oldest one go,
-// and Hold, Pass and Drop forget them all. One mark too many is an error. Marks never changes, and must not block.
-type MultiMarker interface {
-	Marks() int
-}
+// NIC is a guest's network interface with its plug. Marks, HasOutput and Forget must not block.
+type NIC = hypervisor.NIC
 
 // maxMarks is the most that overlapping epochs need.
 const maxMarks = 2
 
-// Marks returns how many unreleased marks all of these NICs can hold: 1 or 2. A NIC that is no MultiMarker holds one.
+// Marks returns how many unreleased marks all of these NICs can hold: 1 or 2.
 func Marks(nics []NIC) int {
 	marks := maxMarks
 	for _, nic := range nics {
-		m, is := nic.(MultiMarker)
-		if !is {
-			return 1
-		}
-		marks = min(marks, m.Marks())
+		marks = min(marks, nic.Marks())
 	}
 	return marks
 }
@@ -81,34 +60,13 @@ type BPDUFilter interface {
 	FilterBPDUs(guest hypervisor.Definition) error
 }
 
-// Redirector is a NIC whose traffic can go through a tunnel. Without it a guest is cut off while its host's network is down.
-type Redirector interface {
-	Lead(hypervisor.Tunnel) error
-	Back() error
-}
-
-// Mirrorer is a NIC that supports packet mirroring. Without it clients retransmit after a failover. Forget must not block.
-type Mirrorer interface {
-	Tell(hypervisor.Tunnel) error
-	Hear(hypervisor.Tunnel) error
-	Forget()
-	Said() [][]byte
-	Alert(on bool) error
-	Repeat(ctx context.Context, said [][]byte) (packets int, err error)
-}
-
 // Of returns the Network that a hypervisor brings with it. For Xen that is Linux bridges or Open vSwitch, sch_plug, and VXLAN in WireGuard.
 func Of(h hypervisor.Hypervisor) Network { return builtIn{h} }
 
 type builtIn struct{ hypervisor.Hypervisor }
 
 func (builtIn) Plug(domain hypervisor.Domain) ([]NIC, error) {
-	guestNICs, err := domain.NICs()
-	nics := make([]NIC, len(guestNICs))
-	for i, nic := range guestNICs {
-		nics[i] = nic
-	}
-	return nics, err
+	return domain.NICs()
 }
 
 // Each calls do for every NIC that is a T, and returns all errors.

@@ -187,9 +187,9 @@ func (a *appliedRoutes) redirect(want *routes) error {
 	if a.output == want.output && a.redirected == want.redirected || want.redirect && want.redirected == (hypervisor.Tunnel{}) {
 		return nil
 	}
-	route := Redirector.Back
+	route := NIC.Back
 	if want.redirect {
-		route = func(nic Redirector) error { return nic.Lead(want.redirected) }
+		route = func(nic NIC) error { return nic.Lead(want.redirected) }
 	}
 	a.output = nil // after a failure nobody knows where the NICs lead, so the way back has to be taken too
 	err := Each(want.output.nics, route)
