@@ -3,7 +3,6 @@ package disk
 import (
 	"errors"
 	"io/fs"
-	"os"
 	"path/filepath"
 
 	"github.com/cespare/xxhash/v2"
@@ -38,18 +37,6 @@ type checksums struct {
 	blank   *sums.BlankMap // that of Sums, or nil
 	digests *sums.Sums
 	recent  recentSums
-}
-
-// dropDigests removes the digests if an earlier release may have overwritten their blocks, and has the scrub make them anew.
-func (p Place) dropDigests(state *intentlog.State) error {
-	if state.Opening != 0 {
-		return nil
-	}
-	files, path := p.devices(), filepath.Join(p.Folder, digestsFile)
-	if _, err := os.Lstat(path); errors.Is(err, os.ErrNotExist) {
-		return nil
-	}
-	return errors.Join(files.Remove(filepath.Join(p.Folder, scrubFile)), files.Remove(path), files.SyncFolder(p.Folder))
 }
 
 // openChecksums is for a copy that stays closed, and whose last opening is given.

@@ -49,19 +49,6 @@ func normalize(password string) string {
 	return norm.NFC.String(strings.TrimLeft(password, byteOrderMark))
 }
 
-// storedForms returns the texts whose hash may have been stored for a password. Earlier releases hashed it as it came.
-func storedForms(typed string) []string {
-	composed := normalize(typed)
-	decomposed := norm.NFD.String(composed)
-	forms := []string{composed}
-	for _, form := range []string{typed, decomposed, byteOrderMark + composed, byteOrderMark + decomposed} {
-		if !slices.Contains(forms, form) {
-			forms = append(forms, form)
-		}
-	}
-	return forms
-}
-
 // Check returns why a text cannot be a new password, or nil. A browser could not send control characters or invalid UTF-8.
 func Check(password string) error {
 	password = normalize(password)

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/encoding/protojson"
-	"google.golang.org/protobuf/proto"
 
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/base/worker"
@@ -134,17 +133,6 @@ func writeEvents(out *os.File, events []*v1.Event) (err error) {
 	}
 	_, err = out.Write(lines)
 	return err
-}
-
-// storedLines puts an event's author on a line of its own, after the event and with its number. Earlier releases skip a line with a
-// field that they do not know, so after a downgrade they miss only the author.
-func storedLines(event *v1.Event) []*v1.Event {
-	if event.Author == "" {
-		return []*v1.Event{event}
-	}
-	anonymous := proto.CloneOf(event)
-	anonymous.Author = ""
-	return []*v1.Event{anonymous, {Number: event.Number, Author: event.Author}}
 }
 
 func (f *file) release() {

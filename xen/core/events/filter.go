@@ -20,9 +20,6 @@ func equal(a, b *v1.Event) bool {
 	return a.Kind == b.Kind && a.Vm == b.Vm && a.Member == b.Member && strings.TrimSuffix(a.Text, recurring) == strings.TrimSuffix(b.Text, recurring)
 }
 
-// isAction reports whether an event records a request or a deletion. Earlier releases stored no author.
-func isAction(event *v1.Event) bool { return event.Kind == KindOrder || isCopied(event) }
-
 // duplicate reports whether an event equals the latest one on its subject, within RepeatAfter.
 func duplicate(list []*v1.Event, event *v1.Event) bool {
 	if AlertsEachTime(event) {

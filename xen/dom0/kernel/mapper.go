@@ -20,20 +20,6 @@ var ErrMapped = errors.New("it is not a device-mapper device, such as an LVM vol
 // below returns the name of the mapped device that has what the guest's own one had.
 func below(name string) string { return belowAmong(name, anonymous) }
 
-// belowAmong returns holdfast:db, or holdfast.xvdb:db of a disk db/xvdb. LVM's names have no colon, and 59-holdfast.rules knows these.
-// A guest that an earlier version took in has a dash there, as the volume db of a group holdfast has. Only the volume has a UUID.
-func belowAmong(name string, anonymous func(mapped string) bool) string {
-	prefix := "holdfast"
-	guest, disk, several := strings.Cut(name, "/")
-	if several {
-		prefix += "." + disk
-	}
-	if earlier := prefix + "-" + guest; anonymous(earlier) {
-		return earlier
-	}
-	return prefix + ":" + guest
-}
-
 // anonymous reports whether there is such a mapped device, and it has no UUID.
 func anonymous(mapped string) (is bool) {
 	_ = mapper(unix.DM_DEV_STATUS, mapped, 0, nil, func(head *unix.DmIoctl, _ []byte) { is = head.Uuid[0] == 0 }) // what fails here fails for the caller too

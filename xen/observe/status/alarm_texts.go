@@ -146,15 +146,6 @@ func (r *Reporter) hazard(c *pool.Config) string {
 	return r.duplicateHazard(c.VM)
 }
 
-// hasUnmirroredDisks reports whether a VM was protected without its disks, as an earlier release did on a host without disks.folder.
-func (r *Reporter) hasUnmirroredDisks(c *pool.Config) bool {
-	if c.Level == model.LevelNone || c.Shared {
-		return false
-	}
-	spec := r.cfg.Inventory.Spec(c.VM)
-	return spec != nil && len(spec.Disks) > 0 && spec.Definition.Disks == nil
-}
-
 func describeUnmirroredDisks(vm string) todo.Item {
 	text := fmt.Sprintf("%s was protected without its disks, so a failover would lose its data. Run %s and %s, and protect it again.",
 		vm, api.Command("stop", vm), api.Command("forget", vm))

@@ -97,9 +97,3 @@ func (s *Spec) CheckViridian() error {
 	}
 	return fmt.Errorf("%s has %s at level ft. Set %s and restart it, or use level ha", s.Definition.Name, what, instead)
 }
-
-// Tolerates reports whether a VM at level ft may change from these enlightenments to others that CheckViridian refuses. An earlier
-// release has allowed what it has, but it must get nothing worse.
-func (v Viridian) Tolerates(next Viridian) bool {
-	return (v.Instead != "" || next.Instead == "") && (v.Timers || !next.Timers) && (v.NoHPET || !next.NoHPET)
-}

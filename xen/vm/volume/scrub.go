@@ -251,22 +251,6 @@ func (s *scrubber) fill() error {
 	return s.scrub(batch, true)
 }
 
-// survey finds out, once, which extents really lack checksums. A copy of an earlier release has no record of that.
-func (s *scrubber) survey() error {
-	if s.surveyed {
-		return nil
-	}
-	candidates := s.open.Unchecksummed()
-	for batch := firstExtents(candidates, 0, surveyBatch); batch != nil; {
-		if err := s.use(func(c *disk.Copy) error { return surveyExtents(c, batch) }); err != nil {
-			return err
-		}
-		batch = firstExtents(candidates, batch[len(batch)-1]+1, surveyBatch)
-	}
-	s.surveyed, s.filling = true, candidates != nil
-	return nil
-}
-
 func surveyExtents(c *disk.Copy, extents []uint32) error {
 	for _, x := range extents {
 		if err := c.SurveyExtent(x); err != nil {

@@ -15,23 +15,6 @@ import (
 // isSetupPassword reports whether a hash is a copy of this machine's. Each hash has a salt of its own.
 func (m *Manager) isSetupPassword(hash string) bool { return hash != "" && hash == m.cfg.SetupPassword }
 
-// MarkFirstPassword tells the other members that an account has this machine's set-up password. An earlier release has not recorded
-// that, or has dropped the mark when it wrote the passwords.
-func (m *Manager) MarkFirstPassword(ctx context.Context) error {
-	for key, a := range m.State().passwords.Accounts {
-		if a.First || !m.isSetupPassword(a.Hash) {
-			continue
-		}
-		return m.changePasswords(ctx, func(_ *users, accounts map[string]account) error {
-			current := accounts[key]
-			current.First = m.isSetupPassword(current.Hash)
-			accounts[key] = current
-			return nil
-		})
-	}
-	return nil
-}
-
 // HasFirstPassword reports whether a user has to choose a new password at the next log-in.
 func (s *State) HasFirstPassword(name string) bool {
 	_, a := s.accountOf(name)

@@ -8,7 +8,6 @@ import (
 	"crypto/subtle"
 	"regexp"
 	"slices"
-	"strings"
 	"time"
 
 	"connectrpc.com/connect"
@@ -84,16 +83,6 @@ func (d *users) find(is func(User) bool) *User {
 }
 
 func (d *users) named(name string) *User { return d.find(func(u User) bool { return u.Name == name }) }
-
-// namedInAnyCase returns the names that differ from one in nothing but case. Earlier releases have allowed several.
-func (d *users) namedInAnyCase(name string) (names []string) {
-	for _, u := range d.List {
-		if strings.EqualFold(u.Name, name) {
-			names = append(names, u.Name)
-		}
-	}
-	return names
-}
 
 // spelling returns a name as the pool has it. If several users could be meant, only the exact name finds one.
 func (d *users) spelling(typed string) string {
