@@ -35,8 +35,8 @@ func (s *sender) dialSuccessor(old *connection, successor chan<- *connection) {
 	}
 }
 
-// handOver makes next the sender's connection, without losing or reordering a message. The peer hangs up on the old one when it has
-// delivered all that precedes close_notify. That takes a round trip, for which new messages wait in the queue.
+// handOver makes next the sender's connection, without losing or reordering one of its messages. The peer hangs up on the old one when it
+// has delivered all that precedes close_notify. That takes a round trip, for which new messages wait in the queue.
 func (s *sender) handOver(old, next *connection) {
 	s.writing.Lock()
 	defer s.writing.Unlock()

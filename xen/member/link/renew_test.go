@@ -76,6 +76,27 @@ func TestWornConnectionEndsWithoutASuccessor(t *testing.T) {
 	})
 }
 
+func TestListenerEndsAConnectionThatIsNotRenewed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const messages = 800
+		a, b, _ := inMemory(t)
+		var connections atomic.Int32
+		b.RenewAfter = smallLimit
+		a.Cable = func(model.Link, net.Conn) error { connections.Add(1); return nil }
+		b.open(t)
+		n := a.open(t)
+		time.Sleep(time.Second)
+		connections.Store(0)
+		for id := range uint64(messages) {
+			m := write(id, 4096)
+			n.SendData(model.LinkA1, &m, nil, false)
+			time.Sleep(17 * time.Millisecond)
+		}
+		require.GreaterOrEqual(t, int(connections.Load()), len(b.heard)*4096/(2*smallLimit))
+		require.Greater(t, len(b.heard), messages/2)
+	})
+}
+
 func TestWornRecoveryStreamBreaks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, _ := inMemory(t)

@@ -160,6 +160,9 @@ func (s *Sender) requeue(entries ...*entry) {
 	}
 }
 
+// steadyTime is less than one stream takes to carry link.RenewAfter bytes.
+const steadyTime = time.Minute
+
 // run connects whenever there is something to send.
 func (s *Sender) run() {
 	var pace pacer
@@ -174,10 +177,13 @@ func (s *Sender) run() {
 		r := s.route
 		s.hangUp = hangUp
 		s.mu.Unlock()
+		began := time.Now()
 		unanswered, err := s.serve(ctx, r, &pace)
 		if ctx.Err() == nil {
 			s.cfg.Log.Debug("the connection to a recovery copy has ended", "vm", s.cfg.VM, "to", r.to, "reason", err)
-			_ = sleep(ctx, s.cfg.Patience/10)
+			if time.Since(began) < steadyTime { // one that has lasted may only have been worn, and writes are piling up
+				_ = sleep(ctx, s.cfg.Patience/10)
+			}
 		}
 		hangUp()
 		s.requeue(unanswered...)
