@@ -34,6 +34,11 @@ var restricted = map[string]struct{ to, because string }{
 	"holdfast/xen/ops/manage": {
 		"", "the commands use the other parts, such as ops/replace, which must be able to continue without a command",
 	},
+	"holdfast/xen/ops/manage/runner": {
+		"ops/manage ops/manage/admission ops/manage/backups ops/manage/forget ops/manage/imports ops/manage/lastresort " +
+			"ops/manage/maintenance ops/manage/moves ops/manage/policies ops/manage/protect ops/manage/recovery ops/manage/vms",
+		"only commands are planned and run",
+	},
 	"holdfast/sim": {"", "what both runners share belongs in engine/runner"},
 }
 

@@ -92,7 +92,7 @@ var writers = map[string]map[string]int{
 		"xen/vm/sharedstorage/server.go": 2,
 	},
 	"the configurations of forgotten VMs, in a folder of their own": {
-		"xen/ops/manage/forget_config.go": 1,
+		"xen/ops/manage/forget/forget_config.go": 1,
 	},
 	"backups": {
 		"cmd/holdfast/operate/backup_file.go": 5,

@@ -9,12 +9,13 @@ import (
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/core/events"
+	"holdfast/xen/ops/manage/runner"
 )
 
 // Events returns this member's events.
 func (m *Manager) Events(_ context.Context, r *v1.EventsRequest) (*v1.EventsResponse, error) {
 	if r.About != "" {
-		exists, err := inLoop(m.node, func() bool { return m.node.FindVM(r.About) != 0 || m.node.FindMember(r.About) != model.NoNode })
+		exists, err := runner.InLoop(m.node, func() bool { return m.node.FindVM(r.About) != 0 || m.node.FindMember(r.About) != model.NoNode })
 		if err != nil {
 			return nil, err
 		}
@@ -32,11 +33,11 @@ func (m *Manager) Events(_ context.Context, r *v1.EventsRequest) (*v1.EventsResp
 
 // Wait returns the status as soon as there are events after a cursor, or after a timeout.
 func (m *Manager) Wait(ctx context.Context, r *v1.WaitRequest) (*v1.WaitResponse, error) {
-	ctx, cancel := m.whileRunning(ctx)
+	ctx, cancel := m.runner.WhileRunning(ctx)
 	defer cancel()
 	timeout := time.Duration(r.WithinSeconds) * time.Second
-	if timeout == 0 || timeout > maxWait {
-		timeout = maxWait
+	if timeout == 0 || timeout > runner.MaxWait {
+		timeout = runner.MaxWait
 	}
 	deadline := time.After(timeout)
 	for expired := false; ; {

@@ -1,25 +1,8 @@
 // Package manage is what operators talk to: it implements api.Member, so the command line, and any other listener that can name its
 // caller, gets the same authorization, admission checks and answers.
 //
-// A command (v1.DoRequest) becomes an operation, which passes through these steps. All but plan and submit are optional.
-//
-//	inspect ──► plan ──► begin ──► prepare ──► submit ──► follow up ──► answer ──► effect
-//	(caller)    (loop)   (loop)    (goroutine) (loop)     (goroutine)
-//
-// Before them, the runner checks the caller's role, and forwards a command that another host has to run. Inspect gathers what takes
-// time to find out: from other hosts, the hypervisor or devices. Plan decides from that and from the pool's state, and changes
-// nothing. The runner then asks package activity whether the command may overlap with what is under way, and checks the confirmation.
-// A dry run asks the host that would carry the plan out, and ends. Submit hands the engine the plan's model.Command. The type plan
-// describes the rest.
-//
-// From begin on, an operation has a record that every member shows. The answer says that the pool has decided. If the command has a
-// goal (see goal.Of), the follower keeps the record running until a status shows that goal reached, or out of reach.
-//
-// table.go has one row for each command. Related commands are the methods of one type, such as recoveryCommands, over the shared
-// core. To add a command, add its message to the API schema, write its planner, and add its row here and in package activity.
-//
-// The node's loop owns all state of the package but that of imports, and nothing that runs there touches a file, a device, the
-// hypervisor or the network.
+// This package only connects the parts. Package runner takes every command through the same steps. The other packages below this one
+// are families of commands, each with its own dependencies and its own table, and package admission has the checks that they share.
 //
 // The wiring calls New before it starts the node, and runs CleanUpImports and ContinueInterrupted in goroutines.
 package manage
@@ -28,6 +11,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -44,6 +28,18 @@ import (
 	"holdfast/xen/ops/drill"
 	"holdfast/xen/ops/exports"
 	"holdfast/xen/ops/machines"
+	"holdfast/xen/ops/manage/admission"
+	"holdfast/xen/ops/manage/backups"
+	"holdfast/xen/ops/manage/forget"
+	"holdfast/xen/ops/manage/imports"
+	"holdfast/xen/ops/manage/lastresort"
+	"holdfast/xen/ops/manage/maintenance"
+	"holdfast/xen/ops/manage/moves"
+	"holdfast/xen/ops/manage/policies"
+	"holdfast/xen/ops/manage/protect"
+	"holdfast/xen/ops/manage/recovery"
+	"holdfast/xen/ops/manage/runner"
+	"holdfast/xen/ops/manage/vms"
 	"holdfast/xen/ops/power"
 	"holdfast/xen/ops/replace"
 	"holdfast/xen/ops/upgrade"
@@ -102,27 +98,22 @@ type Config struct {
 
 // Manager answers operators. The methods of api.Member may be called from any goroutine but the loop.
 type Manager struct {
-	*core
-	reverter  *reverter
-	runner    *runner
-	admission *admission
+	cfg       Config
+	node      *node.Node
+	runner    *runner.Runner
+	admission *admission.Checker
 
 	// The families of commands.
-	protect     *protectCommands
-	imports     *importCommands
-	forget      *forgetCommand
-	config      *configCommands
-	disc        *discCommand
-	power       *powerCommands
-	moves       *moveCommands
-	grow        *growCommand
-	lastResort  *lastResortCommands
-	backups     *backupCommands
-	clones      *cloneCommands
-	recovery    *recoveryCommands
-	disruptions *disruptionCommands
-	machines    *machineCommands
-	settings    *settingCommands
+	protect     *protect.Commands
+	recovery    *recovery.Commands
+	vms         *vms.Commands
+	imports     *imports.Commands
+	backups     *backups.Commands
+	policies    *policies.Commands
+	forget      *forget.Commands
+	moves       *moves.Commands
+	lastresort  *lastresort.Commands
+	maintenance *maintenance.Commands
 }
 
 var _ api.Member = (*Manager)(nil)
@@ -130,51 +121,77 @@ var _ api.Member = (*Manager)(nil)
 // New returns a Manager, and registers it with the node and the cluster.
 func New(cfg Config) *Manager {
 	m := assemble(cfg)
-	m.replacer = replace.New(replace.Config{
+	m.runner.Replacer = replace.New(replace.Config{
 		Node: cfg.Node, Events: cfg.Events, Metrics: cfg.Metrics, Cluster: cfg.Cluster, Guests: cfg.Guests, Volumes: cfg.Volumes,
-		Inventory: cfg.Inventory, Activity: cfg.Activity, Snapshots: cfg.Snapshots, Operations: cfg.Operations, Start: m.power.startForRestart,
+		Inventory: cfg.Inventory, Activity: cfg.Activity, Snapshots: cfg.Snapshots, Operations: cfg.Operations, Start: m.vms.StartForRestart,
 	})
-	cfg.Node.OnNotice(m.reverter.notice)
-	cfg.Cluster.OnRegister(m.reverter.afterBoot)
-	cluster.Handle(cfg.Cluster, methodDo, m.runner.answerForwarded)
-	for _, alias := range methodDoAliases {
-		cluster.Handle(cfg.Cluster, alias, m.runner.answerForwarded)
-	}
-	cluster.Handle(cfg.Cluster, methodDisc, m.disc.answerDisc)
-	cluster.Handle(cfg.Cluster, methodReleased, m.forget.answerReleased)
-	cluster.Handle(cfg.Cluster, methodDelete, m.forget.answerDelete)
-	cluster.HandleStream(cfg.Cluster, streamBackup, m.backups.serveBackup)
-	cluster.Handle(cfg.Cluster, methodForcedOff, m.runner.answerForcedOff)
-	cluster.Handle(cfg.Cluster, methodJudge, m.runner.answerJudge)
-	cluster.Handle(cfg.Cluster, methodCheckGrowth, m.grow.answerCheckGrowth)
-	cluster.Handle(cfg.Cluster, methodHasDomain, m.protect.answerHasDomain)
+	m.runner.Register(cfg.Cluster)
+	m.vms.Register(cfg.Cluster)
+	m.forget.Register(cfg.Cluster)
+	m.protect.Register(cfg.Cluster)
+	m.backups.Register(cfg.Cluster)
 	return m
 }
 
 // assemble connects the parts of a Manager. Each gets only the others that it calls.
 func assemble(cfg Config) *Manager {
-	c := &core{cfg: cfg, node: cfg.Node}
-	m := &Manager{core: c}
-	m.reverter = &reverter{core: c}
-	m.runner = &runner{core: c, reverter: m.reverter, staged: map[string]*operations.Record{}, retries: map[retryKey]*retry{}}
-	m.runner.follower = &follower{core: c, woken: make(chan struct{}, 1)}
-	m.admission = &admission{core: c}
-	m.protect = &protectCommands{core: c, runner: m.runner, admission: m.admission}
-	m.imports = &importCommands{core: c, runner: m.runner, admission: m.admission, protect: m.protect, created: make(chan struct{}, 1)}
-	m.forget = &forgetCommand{core: c}
-	m.disc = &discCommand{core: c}
-	m.config = &configCommands{core: c, admission: m.admission}
-	m.power = &powerCommands{core: c, config: m.config}
-	m.recovery = &recoveryCommands{core: c, admission: m.admission}
-	m.moves = &moveCommands{core: c, runner: m.runner, admission: m.admission, protect: m.protect, recovery: m.recovery}
-	m.grow = &growCommand{core: c, runner: m.runner}
-	m.lastResort = &lastResortCommands{core: c}
-	m.backups = &backupCommands{core: c, runner: m.runner, imports: m.imports}
-	m.clones = &cloneCommands{core: c, imports: m.imports, backups: m.backups}
-	m.machines = &machineCommands{core: c}
-	m.disruptions = &disruptionCommands{core: c}
-	m.settings = &settingCommands{core: c, runner: m.runner, admission: m.admission}
-	m.runner.commands = m.table()
+	m := &Manager{cfg: cfg, node: cfg.Node}
+	m.runner = runner.New(runner.Config{
+		Node: cfg.Node, Events: cfg.Events, Toolstack: cfg.Toolstack, Volumes: cfg.Volumes, Guests: cfg.Guests, Copies: cfg.Copies,
+		Cluster: cfg.Cluster, Inventory: cfg.Inventory, Placement: cfg.Placement, Operations: cfg.Operations,
+		Overrides: cfg.Overrides, Status: cfg.Status, Activity: cfg.Activity, Boot: cfg.Boot,
+	})
+	m.admission = admission.New(m.runner, admission.Config{
+		Toolstack: cfg.Toolstack, Inventory: cfg.Inventory, Placement: cfg.Placement,
+	})
+	m.protect = protect.New(m.runner, protect.Config{
+		Toolstack: cfg.Toolstack, Hypervisor: cfg.Hypervisor, Lister: cfg.Lister, Volumes: cfg.Volumes, Shared: cfg.Shared,
+		Guests: cfg.Guests, Cluster: cfg.Cluster, Overrides: cfg.Overrides, Status: cfg.Status, GuestConfigs: cfg.GuestConfigs,
+	}, m.admission)
+	m.recovery = recovery.New(m.runner, recovery.Config{
+		Toolstack: cfg.Toolstack, Cluster: cfg.Cluster, Status: cfg.Status,
+	}, m.admission)
+	m.vms = vms.New(m.runner, vms.Config{
+		Toolstack: cfg.Toolstack, Volumes: cfg.Volumes, Guests: cfg.Guests, Cluster: cfg.Cluster, Inventory: cfg.Inventory,
+		Status: cfg.Status, Power: cfg.Power, Activity: cfg.Activity,
+	}, m.admission)
+	m.imports = imports.New(m.runner, imports.Config{
+		Events: cfg.Events, Metrics: cfg.Metrics, Toolstack: cfg.Toolstack, Hypervisor: cfg.Hypervisor, Volumes: cfg.Volumes,
+		Exports: cfg.Exports,
+	}, m.admission, m.protect)
+	m.backups = backups.New(m.runner, backups.Config{
+		Events: cfg.Events, Metrics: cfg.Metrics, Toolstack: cfg.Toolstack, Volumes: cfg.Volumes, Guests: cfg.Guests,
+		Copies: cfg.Copies, Cluster: cfg.Cluster, Inventory: cfg.Inventory, Placement: cfg.Placement, Status: cfg.Status,
+		Snapshots: cfg.Snapshots, Activity: cfg.Activity, Machines: cfg.Machines, Backups: cfg.Backups,
+		Destinations: cfg.Destinations,
+	}, m.imports)
+	m.policies = policies.New(m.runner, policies.Config{
+		Cluster: cfg.Cluster, Placement: cfg.Placement, Destinations: cfg.Destinations,
+	}, m.admission)
+	m.forget = forget.New(m.runner, forget.Config{
+		Volumes: cfg.Volumes, Cluster: cfg.Cluster, Inventory: cfg.Inventory, Placement: cfg.Placement, Status: cfg.Status,
+	})
+	m.moves = moves.New(m.runner, moves.Config{
+		Toolstack: cfg.Toolstack, Guests: cfg.Guests, Inventory: cfg.Inventory, Status: cfg.Status, Drill: cfg.Drill,
+		Power: cfg.Power,
+	}, m.admission, m.protect, m.recovery)
+	m.lastresort = lastresort.New(m.runner, lastresort.Config{
+		Toolstack: cfg.Toolstack, Volumes: cfg.Volumes, Guests: cfg.Guests, Copies: cfg.Copies, Inventory: cfg.Inventory,
+		Overrides: cfg.Overrides, Status: cfg.Status,
+	})
+	m.maintenance = maintenance.New(m.runner, maintenance.Config{
+		Events: cfg.Events, Upgrade: cfg.Upgrade, Drill: cfg.Drill, Power: cfg.Power, Machines: cfg.Machines, Pool: cfg.Pool,
+	})
+	maps.Copy(m.runner.Commands, m.protect.Table())
+	maps.Copy(m.runner.Commands, m.recovery.Table())
+	maps.Copy(m.runner.Commands, m.vms.Table())
+	maps.Copy(m.runner.Commands, m.imports.Table())
+	maps.Copy(m.runner.Commands, m.backups.Table())
+	maps.Copy(m.runner.Commands, m.policies.Table())
+	maps.Copy(m.runner.Commands, m.forget.Table())
+	maps.Copy(m.runner.Commands, m.moves.Table())
+	maps.Copy(m.runner.Commands, m.lastresort.Table())
+	maps.Copy(m.runner.Commands, m.maintenance.Table())
 	return m
 }
 
@@ -223,14 +240,14 @@ func (m *Manager) Halt(ctx context.Context, r *v1.HaltRequest) (*v1.HaltResponse
 	if !slices.Contains(api.Stages(), api.Stage(r.Stage)) {
 		return nil, fmt.Errorf("%w of a stage %q; the stages are %s", api.ErrUnknown, r.Stage, strings.Trim(fmt.Sprint(api.Stages()), "[]"))
 	}
-	id, err := inLoop(m.node, func() model.VMID { return m.node.FindVM(r.Vm) })
+	id, err := runner.InLoop(m.node, func() model.VMID { return m.node.FindVM(r.Vm) })
 	if err != nil {
 		return nil, err
 	}
 	if id == 0 {
 		return nil, fmt.Errorf("%w of %s; \"holdfast status\" lists VMs", api.ErrUnknown, r.Vm)
 	}
-	ctx, cancel := m.whileRunning(ctx)
+	ctx, cancel := m.runner.WhileRunning(ctx)
 	defer cancel()
 	if m.cfg.Breakpoints.Await(ctx, r.Vm, api.Stage(r.Stage), r.Nth) != nil {
 		return nil, context.Cause(ctx)
@@ -246,9 +263,9 @@ func (m *Manager) GoOn(context.Context) (*v1.GoOnResponse, error) {
 
 // Do runs a command, and waits a while for its answer. A command with an OrderId that is known is not run again.
 func (m *Manager) Do(ctx context.Context, principal api.Principal, command *v1.DoRequest) (*v1.DoResponse, error) {
-	r := request{command, principal}
-	answer, err := m.runner.dispatch(ctx, r, true)
-	return withSubject(r, answer), err
+	r := runner.Request{DoRequest: command, Principal: principal}
+	answer, err := m.runner.Dispatch(ctx, r, true)
+	return runner.WithSubject(r, answer), err
 }
 
 // Denied implements api.Auditor.
@@ -259,19 +276,19 @@ func (m *Manager) Denied(caller api.Principal, route string) {
 // UnmanagedGuests returns the guests of this host that are not the pool's, and for each whether it has a domain. One without has a
 // configuration file. With an error, the list is incomplete. It must not be called in the loop.
 func (m *Manager) UnmanagedGuests() (running map[string]bool, err error) {
-	return m.protect.unmanagedGuests()
+	return m.protect.UnmanagedGuests()
 }
 
 // DescribeGuest puts an unmanaged guest through those checks of the command protect that need no other host. It returns nil if the
 // guest exists only as the name of a file that is for another guest. It must not be called in the loop.
 func (m *Manager) DescribeGuest(name string, running bool) *v1.Guest {
-	return m.protect.describeGuest(name, running)
+	return m.protect.DescribeGuest(name, running)
 }
 
 // CleanUpImports settles the imports that their callers, or an earlier daemon, left unfinished. It returns when the node ends, and is
 // not for the loop.
-func (m *Manager) CleanUpImports() { m.imports.cleanUpImports() }
+func (m *Manager) CleanUpImports() { m.imports.CleanUpImports() }
 
 // ContinueInterrupted completes the restarts, restores and keep-copy operations that were interrupted. It returns when the node ends,
 // and is not for the loop.
-func (m *Manager) ContinueInterrupted() { m.replacer.Continue() }
+func (m *Manager) ContinueInterrupted() { m.runner.Replacer.Continue() }

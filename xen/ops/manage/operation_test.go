@@ -17,6 +17,7 @@ import (
 	"holdfast/xen/core/events"
 	"holdfast/xen/core/node/nodetest"
 	"holdfast/xen/ops/machines"
+	"holdfast/xen/ops/manage/runner"
 	"holdfast/xen/ops/power"
 	"holdfast/xen/pool/activity"
 	"holdfast/xen/pool/cluster"
@@ -65,29 +66,31 @@ func (s *steps) take(name string) error {
 	return nil
 }
 
-func (s *steps) planner(request) (*plan, error) {
+func (s *steps) planner(runner.Request) (*runner.Plan, error) {
 	key := model.DocumentKey{Number: 99}
-	return &plan{
-		engineCommand: s.m.node.Write(key, "mine"), action: "test", result: "Tested.",
-		begin: func(done func(error)) { done(s.take("begin")) },
-		undo:  func(done func()) { _ = s.take("undo"); done() },
-		prepare: func(ctx context.Context) error {
+	return &runner.Plan{
+		EngineCommand: s.m.node.Write(key, "mine"), Action: "test", Result: "Tested.",
+		Begin: func(done func(error)) { done(s.take("begin")) },
+		Undo:  func(done func()) { _ = s.take("undo"); done() },
+		Prepare: func(ctx context.Context) error {
 			if s.fail == "submit" { // another write comes first
 				return s.m.node.Rewrite(ctx, func() (model.Command, error) { return s.m.node.Write(key, "theirs"), s.take("prepare") })
 			}
 			return s.take("prepare")
 		},
-		followUp: func(context.Context) error { return s.take("follow up") },
+		FollowUp: func(context.Context) error { return s.take("follow up") },
 	}, nil
 }
 
 func (s *steps) run(t *testing.T, r *v1.DoRequest) *v1.DoResponse {
-	op, err := inLoop(s.m.node, func() *operation { return s.m.runner.start(request{r, admin}, s.planner) })
+	op, err := runner.InLoop(s.m.node, func() *runner.Operation {
+		return s.m.runner.Start(runner.Request{DoRequest: r, Principal: admin}, s.planner)
+	})
 	require.NoError(t, err)
-	<-op.begun
-	<-op.done
-	require.Equal(t, r.OrderId, op.answer.OrderId)
-	return op.answer
+	<-op.Begun
+	<-op.Done
+	require.Equal(t, r.OrderId, op.Answer.OrderId)
+	return op.Answer
 }
 
 func TestLifeOfAnOperation(t *testing.T) {
@@ -143,21 +146,21 @@ func TestEveryCommandHasAPlanner(t *testing.T) {
 }
 
 func TestConfirm(t *testing.T) {
-	aboutVM, aboutMember := &plan{vm: "db", command: "holdfast forget db"}, &plan{member: "b", command: "holdfast declare-dead b"}
+	aboutVM, aboutMember := &runner.Plan{VM: "db", Command: "holdfast forget db"}, &runner.Plan{Member: "b", Command: "holdfast declare-dead b"}
 	for name, c := range map[string]struct {
-		r    request
-		p    *plan
+		r    runner.Request
+		p    *runner.Plan
 		next string // empty: it is confirmed
 	}{
-		"a dry run":         {request{&v1.DoRequest{DryRun: true}, admin}, aboutVM, ""},
-		"another name":      {request{&v1.DoRequest{Confirm: "web", Expect: "7"}, admin}, aboutVM, "holdfast forget db --confirm db"},
-		"no revision":       {request{&v1.DoRequest{Confirm: "db"}, admin}, aboutVM, "holdfast forget db --confirm db"},
-		"name and revision": {request{&v1.DoRequest{Confirm: "db", Expect: "7"}, admin}, aboutVM, ""},
-		"a member, unnamed": {request{&v1.DoRequest{}, admin}, aboutMember, "holdfast declare-dead b --confirm b"},
-		"a member, named":   {request{&v1.DoRequest{Confirm: "b"}, admin}, aboutMember, ""},
+		"a dry run":         {runner.Request{DoRequest: &v1.DoRequest{DryRun: true}, Principal: admin}, aboutVM, ""},
+		"another name":      {runner.Request{DoRequest: &v1.DoRequest{Confirm: "web", Expect: "7"}, Principal: admin}, aboutVM, "holdfast forget db --confirm db"},
+		"no revision":       {runner.Request{DoRequest: &v1.DoRequest{Confirm: "db"}, Principal: admin}, aboutVM, "holdfast forget db --confirm db"},
+		"name and revision": {runner.Request{DoRequest: &v1.DoRequest{Confirm: "db", Expect: "7"}, Principal: admin}, aboutVM, ""},
+		"a member, unnamed": {runner.Request{DoRequest: &v1.DoRequest{}, Principal: admin}, aboutMember, "holdfast declare-dead b --confirm b"},
+		"a member, named":   {runner.Request{DoRequest: &v1.DoRequest{Confirm: "b"}, Principal: admin}, aboutMember, ""},
 	} {
-		refusal, refused := errors.AsType[answerError](confirm(c.r, c.p))
+		refusal, refused := errors.AsType[runner.AnswerError](runner.Confirm(c.r, c.p))
 		require.Equal(t, c.next != "", refused, name)
-		require.Equal(t, c.next, refusal.answer.GetNext(), name)
+		require.Equal(t, c.next, refusal.Answer.GetNext(), name)
 	}
 }

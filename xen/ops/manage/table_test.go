@@ -12,6 +12,7 @@ import (
 
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/ops/manage/runner"
 	"holdfast/xen/pool/activity"
 )
 
@@ -21,14 +22,14 @@ func TestEveryCommandHasARow(t *testing.T) {
 	for i := range fields.Len() {
 		names = append(names, string(fields.Get(i).Name()))
 	}
-	table := assemble(Config{}).runner.commands
+	table := assemble(Config{}).runner.Commands
 	require.ElementsMatch(t, names, slices.Collect(maps.Keys(table)))
 	for name, c := range table {
 		require.Contains(t, activity.Commands(), activity.Command(name), "%s must declare its conflicts in package activity", name)
-		require.GreaterOrEqual(t, c.role, api.Operator, "%s needs a role", name)
-		require.NotEqual(t, c.plan == nil, c.inspect == nil, "%s needs either a planner or an inspector", name)
-		require.Equal(t, c.role == api.Admin || c.adminIf != nil, c.line != nil || c.reduced != nil, "%s: what is an operator told?", name)
-		require.True(t, c.confirm == nil || c.role == api.Admin, "%s is confirmed, so it is for an administrator", name)
+		require.GreaterOrEqual(t, c.Role, api.Operator, "%s needs a role", name)
+		require.NotEqual(t, c.Plan == nil, c.Inspect == nil, "%s needs either a planner or an inspector", name)
+		require.Equal(t, c.Role == api.Admin || c.AdminIf != nil, c.Line != nil || c.Reduced != nil, "%s: what is an operator told?", name)
+		require.True(t, c.Confirm == nil || c.Role == api.Admin, "%s is confirmed, so it is for an administrator", name)
 	}
 }
 
@@ -71,11 +72,11 @@ func TestRoleIsCheckedBeforeInspection(t *testing.T) {
 func TestRoleIsCheckedAgainAfterInspection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, inspected := startAlone(t), false
-		m.runner.commands["clear"] = command{
-			role: api.Operator, adminIf: func(request) bool { return inspected }, line: typed("clear"),
-			inspect: func(context.Context, request) (planner, error) {
+		m.runner.Commands["clear"] = runner.Command{
+			Role: api.Operator, AdminIf: func(runner.Request) bool { return inspected }, Line: runner.Typed("clear"),
+			Inspect: func(context.Context, runner.Request) (runner.Planner, error) {
 				inspected = true
-				return m.planClear, nil
+				return m.runner.PlanClear, nil
 			},
 		}
 		answer, err := m.Do(t.Context(), api.Principal{Name: "ann", Role: api.Operator}, &v1.DoRequest{Order: &v1.DoRequest_Clear{Clear: &v1.Clear{}}})

@@ -1,0 +1,22 @@
+package imports
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	v1 "holdfast/xen/api/holdfast/v1"
+)
+
+func TestExportedNetworksAreJoinedOnlyOnRequest(t *testing.T) {
+	preview := &v1.ExportPreview{Nics: []*v1.ExportPreview_NIC{{Network: "VM Network"}, {Network: "DMZ", NeedsNetwork: true}}}
+	check := func(bridges []string, vlans ...uint32) error {
+		return checkNetworks(&v1.CreateVM{Bridges: bridges, Vlans: vlans, Export: &v1.FromExport{Nics: []uint32{0, 1}}}, preview)
+	}
+	require.ErrorContains(t, check([]string{"br1", ""}), "may be another network")
+	require.ErrorContains(t, check([]string{"", "xenbr0"}), "would become one")
+	require.ErrorContains(t, check([]string{"", ""}, 30, 30), "would become one")
+	require.NoError(t, check([]string{"", ""}, 0, 30))
+	require.NoError(t, check([]string{"", "br1"}))
+	require.NoError(t, check([]string{"xenbr0", "xenbr0"}))
+}
