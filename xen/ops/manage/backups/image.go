@@ -25,6 +25,9 @@ import (
 // commitTimeout is how long an image waits for the checkpoint that covers its instant.
 const commitTimeout = time.Minute
 
+// anyHome, as a plan's Detail, says that an image of a VM that is off may be of any copy in sync, as a failover would use any.
+type anyHome struct{}
+
 // checkImage returns why this host cannot take an image of a plan's VM now, or nil.
 func (m *Commands) checkImage(p *runner.Plan) error {
 	if m.node.FindVM(p.VM) != p.EngineCommand.VM {
@@ -32,7 +35,7 @@ func (m *Commands) checkImage(p *runner.Plan) error {
 	}
 	c, self := m.node.Pool().VM(p.EngineCommand.VM), m.node.Self()
 	host := backup.Host(&c, self)
-	if c.Off && p.AnyHome {
+	if _, is := p.Detail.(anyHome); is && c.Off {
 		host = inSyncHome(&c, self)
 	}
 	disks, err := m.mirroredDisks(p, &c, host)

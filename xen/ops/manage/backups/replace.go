@@ -89,7 +89,7 @@ func (m *Commands) admitReplacement(r runner.Request, p *runner.Plan, with *repl
 	with.present = snapshotSpec{
 		prefix: "before-revert-", note: "Kept before the revert to " + with.What + ".", author: r.Principal.Name, overLimit: true, undo: true,
 	}
-	p.AnyHome = true
+	p.Detail = anyHome{}
 	if err := m.checkReplacement(p, with); err != nil {
 		return err
 	}

@@ -94,14 +94,15 @@ func (m *Commands) planDeleteSnapshot(r runner.Request) (*runner.Plan, error) {
 // were confirmed, the others are left out, and the plan warns of them.
 func chooseAllSnapshots(p *runner.Plan, listed []snapshots.Entry, confirmed *v1.SnapshotIDs) (chosen []snapshots.Entry, what string) {
 	var kept []string
-	p.Snapshots = &v1.SnapshotIDs{}
+	meant := &v1.SnapshotIDs{}
+	p.Annotate = func(answer *v1.DoResponse) { answer.Snapshots = meant }
 	for _, e := range listed {
 		if confirmed != nil && !slices.Contains(confirmed.Ids, e.ID) {
 			kept = append(kept, e.Name)
 			continue
 		}
 		chosen = append(chosen, e)
-		p.Snapshots.Ids = append(p.Snapshots.Ids, e.ID)
+		meant.Ids = append(meant.Ids, e.ID)
 	}
 	if len(listed) == 0 {
 		return nil, "all snapshots of " + p.VM

@@ -81,7 +81,8 @@ func (m *Commands) requireRoot(ctx context.Context, r runner.Request) error {
 func (m *Commands) planOfJob(r runner.Request, target machines.Target, job *machines.Job) *runner.Plan {
 	p := &runner.Plan{
 		Local: true, Unconditional: true, EngineCommand: model.Command{Node: target.ID}, Member: target.Name, Command: machineLine(r),
-		Action: job.Action, Consequence: job.Preview, Impact: job.Impact, Warning: job.Warning, Revision: job.Revision,
+		Action: job.Action, Consequence: job.Preview, Impact: job.Impact, Warning: job.Warning,
+		Annotate: func(answer *v1.DoResponse) { answer.Revision = job.Revision },
 	}
 	if r.GetUseDisks() != nil {
 		p.Identities = runner.Identities{runner.IdentityKey("set of disks on", target.Name): job.Revision}

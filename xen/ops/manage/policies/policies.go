@@ -27,6 +27,9 @@ import (
 // policyEdit changes a copy of the policies, and starts the plan with its words. It runs in the loop, more than once.
 type policyEdit func(*policyfile.Policies) (*runner.Plan, error)
 
+// setsLevelOf, as a plan's Detail, says which VMs are to get the level of their group.
+type setsLevelOf func(vm string) bool
+
 // levelChange is a VM that does not have the level of its group.
 type levelChange struct {
 	id    model.VMID
@@ -36,9 +39,10 @@ type levelChange struct {
 
 // levelChanges returns those that a command has to make.
 func (m *Commands) levelChanges(p *runner.Plan, after *policyfile.Policies) (changes []levelChange) {
+	sets, _ := p.Detail.(setsLevelOf)
 	for _, c := range m.node.Pool().VMs() {
 		name := m.node.VMName(c.VM)
-		if want := after.VM(name); want.HasLevel && want.Level != c.Level && p.SetsLevelOf != nil && p.SetsLevelOf(name) {
+		if want := after.VM(name); want.HasLevel && want.Level != c.Level && sets != nil && sets(name) {
 			changes = append(changes, levelChange{c.VM, name, want.Level})
 		}
 	}

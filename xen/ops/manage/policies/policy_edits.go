@@ -47,9 +47,9 @@ func (m *Commands) editSet(r runner.Request, policies *policyfile.Policies) (*ru
 	p := &runner.Plan{
 		Command: api.Command(append([]string{"set", name}, words...)...),
 		Action:  fmt.Sprintf("set %s for %s", events.List(words), name), Result: fmt.Sprintf("%s now has %s.", name, events.List(words)),
-		SetsLevelOf: func(vm string) bool {
+		Detail: setsLevelOf(func(vm string) bool {
 			return kind == policyfile.VM && vm == name && values["group"] != "" || values["level"] != "" && policies.VM(vm).Group == name
-		},
+		}),
 	}
 	switch kind {
 	case policyfile.Host:
@@ -165,7 +165,7 @@ func (m *Commands) inspectApply(ctx context.Context, r runner.Request) (runner.P
 	}
 	return m.inspectPolicies(ctx, func(policies *policyfile.Policies) (*runner.Plan, error) {
 		p := words
-		*policies, p.SetsLevelOf = *file.Clone(), func(string) bool { return true }
+		*policies, p.Detail = *file.Clone(), setsLevelOf(func(string) bool { return true })
 		var err error
 		if p.Warning, err = m.checkNames(file); err != nil {
 			return nil, badFile(name, err)

@@ -29,8 +29,6 @@ type Plan struct {
 	// Phase is that in which its operation begins, and supersedes are the activities that it cancels first. The runner sets the latter.
 	Phase      activity.Phase
 	supersedes []activity.Activity
-	// AnyHome says that an image of a VM that is off may be of any copy in sync, as a failover would use any.
-	AnyHome bool
 
 	VM, Member  string // what it is about: one of them, or neither
 	Command     string // as it is typed on the command line
@@ -40,45 +38,42 @@ type Plan struct {
 	Impact      string // what guests and their clients will notice; empty: see Command.Impact
 	Warning     string // sentences that follow both answers, each after a space
 
-	// Confidential is a part of warning that may quote a guest's configuration. The caller gets it, but not the event, which viewers read.
+	// Confidential is a part of Warning that may quote a guest's configuration. The caller gets it, but not the event, which viewers read.
 	Confidential string
-	// RemovedDisks says where the data stays of disks whose removal has to be confirmed.
-	RemovedDisks string
 	// TakenAlong are the VMs with a copy on a leaving host that the log cannot retain.
 	TakenAlong []model.VMID
 
-	// These are for commands that change policies. setsLevelOf says which VMs are to get the level of their group; nil: none.
-	Policies    *v1.PolicyPlan
-	SetsLevelOf func(vm string) bool
-	// Snapshots are those that a deletion of all snapshots means.
-	Snapshots *v1.SnapshotIDs
-	// Revision is that of a machines.Job.
-	Revision string
+	// Policies is set by the commands that change policies.
+	Policies *v1.PolicyPlan
+	// Annotate adds the fields to each answer that only this command has; nil: there are none.
+	Annotate func(*v1.DoResponse)
+	// Detail is what a family passes between its own steps, in a type of its own. The runner does not read it.
+	Detail any
 	// Identities are those of what the command names outside the pool's log.
 	Identities Identities
 
 	// Record is nil until the operation starts, except for a backup, whose record begins with the transfer.
 	Record *operations.Record
-	// Progress says how far followUp is, if the status does not.
+	// Progress says how far FollowUp is, if the status does not.
 	Progress string
-	// Percent is how far run is, and holds nil until that has said. The runner sets it, because planners copy plans.
+	// Percent is how far Run is, and holds nil until that has said. The runner sets it, because planners copy plans.
 	Percent *atomic.Pointer[uint32]
 
-	// Begin comes first, and a caller that does not wait for the answer still waits for it. undo reverts it if the command is
+	// Begin comes first, and a caller that does not wait for the answer still waits for it. Undo reverts it if the command is
 	// refused, and must not step the engine. Both return at once, and call done in the loop.
 	Begin func(done func(error))
 	Undo  func(done func())
 	// Prepare comes before the command is submitted. It runs outside the loop, and may take long.
 	Prepare func(context.Context) error
-	// Renew points the order at the VM's current generation: after prepare, and whenever the engine finds it stale. It returns
+	// Renew points the order at the VM's current generation: after Prepare, and whenever the engine finds it stale. It returns
 	// false if the order no longer applies.
 	Renew func(*model.Command) bool
 	// FollowUp comes after the command is done and before the answer. It runs outside the loop.
 	FollowUp func(context.Context) error
-	// Run takes the place of the order and of followUp, for long work on this host. It runs outside the loop, and can be cancelled
-	// until it calls record.Commit. Any error but an answerError means that the operation has failed.
+	// Run takes the place of the order and of FollowUp, for long work on this host. It runs outside the loop, and can be cancelled
+	// until it calls Record.Commit. Any error but an AnswerError means that the operation has failed.
 	Run func(context.Context) error
-	// Next, which run may set, returns the plan with which the operation continues.
+	// Next, which Run may set, returns the plan with which the operation continues.
 	Next func() (*Plan, error)
 	// Explain words a refusal of the engine for this command. If it returns nil, Core.Explain does.
 	Explain func(code model.Code, why string) error
@@ -87,7 +82,7 @@ type Plan struct {
 // SetPercent may be called from any goroutine.
 func (p *Plan) SetPercent(percent uint32) { p.Percent.Store(&percent) }
 
-// AlsoPrepare adds a step to the end of prepare.
+// AlsoPrepare adds a step to the end of Prepare.
 func (p *Plan) AlsoPrepare(step func(context.Context) error) {
 	earlier := p.Prepare
 	p.Prepare = func(ctx context.Context) error {
@@ -118,10 +113,11 @@ func (p *Plan) DryRunAnswer() *v1.DoResponse {
 }
 
 func (p *Plan) Answer(state v1.DoResponse_State, text string) *v1.DoResponse {
-	return &v1.DoResponse{
-		State: state, Text: text + p.Warning, Warning: strings.TrimSpace(p.Warning), PolicyPlan: p.Policies, Snapshots: p.Snapshots,
-		Revision: p.Revision,
+	answer := &v1.DoResponse{State: state, Text: text + p.Warning, Warning: strings.TrimSpace(p.Warning), PolicyPlan: p.Policies}
+	if p.Annotate != nil {
+		p.Annotate(answer)
 	}
+	return answer
 }
 
 // PlanForVM starts the plan of a command about a VM of the pool.

@@ -229,7 +229,7 @@ func (m *Commands) planConfigure(r runner.Request, p *runner.Plan, change *recon
 		p.Result, p.Consequence = kept+" "+p.Result, kept+" "+p.Consequence
 	}
 	if m.removesAnother(change) {
-		p.RemovedDisks = kept
+		p.Detail = removedDisks(kept)
 		// A name passes to another disk only after a removal.
 		p.Identities = runner.Identities{runner.IdentityKey("set of disks of", p.VM): fmt.Sprint(len(change.definition.Disks.Removed))}
 	}
@@ -241,14 +241,18 @@ func (m *Commands) planConfigure(r runner.Request, p *runner.Plan, change *recon
 
 const configureImpact = runner.NoImpact + " The changes take effect when {vm} is next stopped and started."
 
+// removedDisks, as a plan's Detail, says where the data stays of disks whose removal has to be confirmed.
+type removedDisks string
+
 // confirmDiskRemoval asks for confirmation only if a change removes a disk.
 func confirmDiskRemoval(r runner.Request, p *runner.Plan) error {
+	kept, _ := p.Detail.(removedDisks)
 	switch {
-	case p.RemovedDisks == "":
+	case kept == "":
 		return nil
 	case !r.DryRun && r.Confirm != p.VM:
 		// A client cannot know by itself whether a file removes a disk, so the code tells it to ask for the name.
-		impact := fmt.Sprintf("This removes a disk from %s. %s", p.VM, p.RemovedDisks)
+		impact := fmt.Sprintf("This removes a disk from %s. %s", p.VM, kept)
 		refused := runner.RefuseAs(refusal.NotConfirmed, impact+" Confirm with --confirm "+p.VM+".", p.Command+" --confirm "+p.VM)
 		refused.Answer.Impact = impact
 		return refused
