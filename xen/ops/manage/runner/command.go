@@ -188,7 +188,13 @@ func (m *Runner) Dispatch(ctx context.Context, r Request, mayForward bool) (*v1.
 		return c.Reduced(ctx, r)
 	case !allowed:
 		return m.execute(ctx, r, Command{Plan: m.Deny})
-	case mayForward && c.forwards():
+	case !mayForward:
+		return m.execute(ctx, r, c)
+	}
+	if refusal := m.refuseTooNew(ctx, r); refusal != nil {
+		return m.execute(ctx, r, Command{Plan: Failing(refusal)})
+	}
+	if c.forwards() {
 		return m.doOnHost(ctx, r, c)
 	}
 	return m.execute(ctx, r, c)

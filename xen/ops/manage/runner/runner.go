@@ -72,6 +72,7 @@ func (m *Runner) Register(c *cluster.Cluster) {
 	cluster.Handle(c, methodDo, m.answerForwarded)
 	cluster.Handle(c, methodForcedOff, m.answerForcedOff)
 	cluster.Handle(c, methodJudge, m.answerJudge)
+	cluster.Handle(c, methodUnknownFields, answerUnknownFields)
 	for _, alias := range methodDoAliases {
 		cluster.Handle(c, alias, m.answerForwarded)
 	}
