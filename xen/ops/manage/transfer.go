@@ -36,7 +36,10 @@ func (m *Manager) Upload(ctx context.Context, principal api.Principal, command *
 }
 
 // passing are the refusals of a backup that end by themselves.
-var passing = []string{runner.CodeName(model.CodeBusy), runner.CodeName(model.CodeNotHere), runner.CodeName(model.CodeNoQuorum), runner.CodeName(model.CodeUnknownVM), refusal.OtherHost.Code}
+var passing = []string{
+	runner.CodeName(model.CodeBusy), runner.CodeName(model.CodeNotHere), runner.CodeName(model.CodeNoQuorum),
+	runner.CodeName(model.CodeUnknownVM), refusal.OtherHost.Code,
+}
 
 // WriteBackup is backup.Config.Write.
 func (m *Manager) WriteBackup(ctx context.Context, vm string, to io.Writer, progress func(percent uint32)) (instant time.Time, err error) {

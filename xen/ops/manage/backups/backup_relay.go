@@ -67,7 +67,8 @@ func (m *Commands) BackUpAnywhere(ctx context.Context, r runner.Request, to io.W
 	if err != nil {
 		return nil, err
 	}
-	conn, err := cluster.OpenStream(ctx, m.cfg.Cluster, host, streamBackup, &runner.Forwarded{Principal: r.Principal.Name, Role: r.Principal.Role, Request: command})
+	argument := &runner.Forwarded{Principal: r.Principal.Name, Role: r.Principal.Role, Request: command}
+	conn, err := cluster.OpenStream(ctx, m.cfg.Cluster, host, streamBackup, argument)
 	if err != nil {
 		return nil, runner.AnswerError{Answer: runner.NoAnswerFrom(name, false)}
 	}

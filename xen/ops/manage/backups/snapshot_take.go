@@ -62,13 +62,15 @@ func (m *Commands) inspectTakeSnapshot(ctx context.Context, r runner.Request) (r
 		if why != "" {
 			p.Warning += fmt.Sprintf(" %s would not get the snapshot yet: %s.", m.node.MemberName(other), why)
 		}
-		p.Impact = fmt.Sprintf("%s The snapshot shares its data with %s, and grows to at most %s as that is overwritten.", runner.NoImpact, p.VM, units.Size(cost.Shared))
+		p.Impact = fmt.Sprintf("%s The snapshot shares its data with %s, and grows to at most %s as that is overwritten.",
+			runner.NoImpact, p.VM, units.Size(cost.Shared))
 		if cost.Shared == 0 {
 			p.Impact = fmt.Sprintf("%s The disks of %s are empty, so the snapshot takes almost no space.", runner.NoImpact, p.VM)
 		}
 		if cost.Written > 0 {
 			p.Impact = fmt.Sprintf("%s cannot use reflinks for %s, so it copies up to %s, which takes about %s at %s/s. The VM's disks are slower meanwhile.",
-				m.node.SelfName(), p.VM, units.Size(cost.Written), events.Duration(time.Duration(1+cost.Written/assumedCopyRate)*time.Second), units.Size(assumedCopyRate))
+				m.node.SelfName(), p.VM, units.Size(cost.Written), events.Duration(time.Duration(1+cost.Written/assumedCopyRate)*time.Second),
+				units.Size(assumedCopyRate))
 		}
 		return p, nil
 	}, nil

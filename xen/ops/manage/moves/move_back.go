@@ -190,7 +190,8 @@ func (m *Commands) migrateLive(vm, host string) error {
 	var refusal error
 	if err := m.node.Do(func() {
 		if m.node.Pool().VM(m.node.FindVM(vm)).Primary != m.node.FindMember(host) { // a policy may have been faster
-			p, refusal = m.runner.Plan(runner.Request{DoRequest: &v1.DoRequest{Order: &v1.DoRequest_Migrate{Migrate: migrate}}, Principal: api.Principal{Role: api.Operator}}, m.planMigrate)
+			moving := &v1.DoRequest{Order: &v1.DoRequest_Migrate{Migrate: migrate}}
+			p, refusal = m.runner.Plan(runner.Request{DoRequest: moving, Principal: api.Principal{Role: api.Operator}}, m.planMigrate)
 		}
 	}); err != nil || p == nil {
 		return errors.Join(err, refusal)

@@ -107,7 +107,8 @@ func (m *Commands) planHandOver(r runner.Request, c *pool.Config, host model.Nod
 			step, err = m.recovery.PlanFormerHome(c, to, hosts)
 		} else {
 			add := &v1.AddRecovery{Vm: m.node.VMName(c.VM), On: m.node.MemberName(to)}
-			step, err = m.recovery.PlanAddRecovery(runner.Request{DoRequest: &v1.DoRequest{Order: &v1.DoRequest_AddRecovery{AddRecovery: add}}, Principal: r.Principal}, hosts)
+			adding := &v1.DoRequest{Order: &v1.DoRequest_AddRecovery{AddRecovery: add}}
+			step, err = m.recovery.PlanAddRecovery(runner.Request{DoRequest: adding, Principal: r.Principal}, hosts)
 		}
 		if err == nil && m.Precheck(step) == nil {
 			step.EngineCommand.Within = r.Patience()

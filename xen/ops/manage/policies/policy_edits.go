@@ -96,7 +96,8 @@ func (m *Commands) kindOf(name string, policies *policyfile.Policies) (policyfil
 		}
 	}
 	names := slices.Concat(m.VMNames(), m.node.MemberNames(m.node.Pool().Members().All()), policies.Names(policyfile.Group))
-	return "", runner.Refuse(model.CodeUnknownVM, fmt.Sprintf("The pool has no VM, member or group %s.%s", name, runner.Suggest(name, names)), "holdfast policies")
+	text := fmt.Sprintf("The pool has no VM, member or group %s.%s", name, runner.Suggest(name, names))
+	return "", runner.Refuse(model.CodeUnknownVM, text, "holdfast policies")
 }
 
 func setOf(names []string) map[string]bool {

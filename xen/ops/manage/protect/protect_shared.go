@@ -123,7 +123,8 @@ func (m *Commands) planSharedVM(p *runner.Plan, r runner.Request, c *Candidate, 
 		return m.Invalid(err)
 	}
 	protect.Second = m.node.MemberName(second)
-	if err := m.PlanNewVM(p, runner.Request{DoRequest: &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: protect}}, Principal: r.Principal}, c, hosts, false); err != nil {
+	protecting := &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: protect}}
+	if err := m.PlanNewVM(p, runner.Request{DoRequest: protecting, Principal: r.Principal}, c, hosts, false); err != nil {
 		return err
 	}
 	p.Result, p.Consequence = p.VM+" was added to the pool on shared storage.", m.DescribeFencing(p.VM, second)
@@ -176,7 +177,9 @@ func (m *Commands) CheckPatience(reports SharedReports) error {
 }
 
 // chooseSharedHost returns the named second host, or else the fit one that the placement rules prefer.
-func (m *Commands) chooseSharedHost(p *runner.Plan, r runner.Request, spec *guestconfig.Spec, hosts admission.Survey, reports SharedReports) (model.NodeID, error) {
+func (m *Commands) chooseSharedHost(
+	p *runner.Plan, r runner.Request, spec *guestconfig.Spec, hosts admission.Survey, reports SharedReports,
+) (model.NodeID, error) {
 	others := m.node.Pool().Members().Hosts.Without(m.node.Self())
 	for id := range others.All() {
 		if report := reports[id]; report != nil && report.Runs {
@@ -302,7 +305,8 @@ func (m *Commands) DescribeFencing(vm string, second model.NodeID) string {
 		"or no running holdfastd, for up to %v. That keeps two hosts from writing to its disks.",
 		events.List([]string{n.SelfName(), n.MemberName(second)}), vm, lease.Timeout)
 	if !n.DecidesWithout(second) {
-		text += fmt.Sprintf("\nThe pool has no quorum without %s, so if that host fails, %s is reset too. Add a witness first.", n.MemberName(second), n.SelfName())
+		text += fmt.Sprintf("\nThe pool has no quorum without %s, so if that host fails, %s is reset too. Add a witness first.",
+			n.MemberName(second), n.SelfName())
 	}
 	return text
 }
