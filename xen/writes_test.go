@@ -70,6 +70,9 @@ var writers = map[string]map[string]int{
 		"xen/disk/staging/staging.go":    3,
 		"xen/ops/exports/reader.go":      2,
 	},
+	"the lab's unpacked images, whose files it only creates": {
+		"xen/base/cpio/cpio.go": 1,
+	},
 	"uploaded exports, in folders of their own": {
 		"xen/ops/exports/exports.go": 1,
 		"xen/ops/exports/upload.go":  2,

@@ -58,8 +58,8 @@ func TestOnlyPermitsDestroy(t *testing.T) {
 	}
 	for _, root := range []string{"../..", "../../../cmd"} {
 		require.NoError(t, filepath.WalkDir(root, func(path string, _ fs.DirEntry, err error) error {
-			if path == "../../disk" && err == nil { // it has the operations themselves
-				return fs.SkipDir
+			if filepath.Dir(path) == "../../disk" { // it has the operations themselves
+				return err
 			}
 			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
 				return err
