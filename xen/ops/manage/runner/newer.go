@@ -18,11 +18,9 @@ import (
 // A member drops the fields of a forwarded command that it does not know, and would then do something else than was asked. So a
 // request with a new command or field is refused while a member does not know it.
 
-// newFields are the commands and fields that the previous release lacks and must not ignore. Empty the list after each release.
-var newFields = []protoreflect.FullName{
-	"holdfast.v1.FromExport.accepted_problems",
-	"holdfast.v1.NewVM.disconnected",
-}
+// newFields are the commands and fields, such as "holdfast.v1.DoRequest.migrate", that the previous release lacks and must not ignore
+// when it is sent them. Empty the list after each release.
+var newFields = fieldNames{}
 
 // methodUnknownFields returns those of some fields that the member's schema lacks.
 const methodUnknownFields = "manage.unknown-fields"
@@ -37,26 +35,26 @@ func answerUnknownFields(_ context.Context, _ model.NodeID, asked *fieldNames) (
 	return &unknown, nil
 }
 
-// newFieldsOf returns those of newFields that are set in a message, at any depth.
-func newFieldsOf(message protoreflect.Message) (used fieldNames) {
+// setIn returns those that are set in a message, at any depth.
+func (names fieldNames) setIn(message protoreflect.Message) (used fieldNames) {
 	for field, value := range message.Range {
-		if slices.Contains(newFields, field.FullName()) {
+		if slices.Contains(names, field.FullName()) {
 			used = append(used, field.FullName())
 		}
 		switch {
 		case field.IsMap():
 			if field.MapValue().Message() != nil {
 				for _, element := range value.Map().Range {
-					used = append(used, newFieldsOf(element.Message())...)
+					used = append(used, names.setIn(element.Message())...)
 				}
 			}
 		case field.Message() == nil:
 		case field.IsList():
 			for i := range value.List().Len() {
-				used = append(used, newFieldsOf(value.List().Get(i).Message())...)
+				used = append(used, names.setIn(value.List().Get(i).Message())...)
 			}
 		default:
-			used = append(used, newFieldsOf(value.Message())...)
+			used = append(used, names.setIn(value.Message())...)
 		}
 	}
 	return used
@@ -64,7 +62,7 @@ func newFieldsOf(message protoreflect.Message) (used fieldNames) {
 
 // refuseTooNew returns the refusal of a request that another member would not understand, or nil. It must not be called in the loop.
 func (m *Runner) refuseTooNew(ctx context.Context, r Request) error {
-	used := newFieldsOf(r.ProtoReflect())
+	used := newFields.setIn(r.ProtoReflect())
 	if len(used) == 0 {
 		return nil
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 func TestMemberNamesTheFieldsThatItLacks(t *testing.T) {
-	asked := append(fieldNames{"holdfast.v1.NewVM.of_a_later_release"}, newFields...)
+	asked := append(fieldNames{"holdfast.v1.NewVM.of_a_later_release", "holdfast.v1.DoRequest.migrate"}, newFields...)
 	unknown, err := answerUnknownFields(t.Context(), 1, &asked)
 	require.NoError(t, err)
 	require.Equal(t, fieldNames{"holdfast.v1.NewVM.of_a_later_release"}, *unknown)
@@ -22,10 +22,11 @@ func TestMemberNamesTheFieldsThatItLacks(t *testing.T) {
 func TestNewFieldIsRefusedUntilAllMembersKnowIt(t *testing.T) {
 	clone := &v1.CloneVM{Vm: "db", As: &v1.NewVM{Name: "test"}}
 	r := &v1.DoRequest{Order: &v1.DoRequest_CloneVm{CloneVm: clone}, Identities: map[string]string{"VM db": "1"}}
-	require.Empty(t, newFieldsOf(r.ProtoReflect()))
+	listed := fieldNames{"holdfast.v1.NewVM.disconnected"}
+	require.Empty(t, listed.setIn(r.ProtoReflect()))
 	clone.As.Disconnected = true
-	used := newFieldsOf(r.ProtoReflect())
-	require.Equal(t, fieldNames{"holdfast.v1.NewVM.disconnected"}, used)
+	used := listed.setIn(r.ProtoReflect())
+	require.Equal(t, listed, used)
 
 	const current, silent, withoutMethod, withoutField = 1, 2, 3, 4
 	ask := func(id model.NodeID) (*fieldNames, error) {
