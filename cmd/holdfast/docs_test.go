@@ -183,9 +183,12 @@ func TestAdviceNamesWhatExists(t *testing.T) {
 			assert.True(t, err == nil && cmd != root, "%s: %s", path, found[0])
 		}
 	}
-	for _, folder := range []string{
-		"operate", "../../xen/daemon", "../../xen/member", "../../xen/api", "../../xen/*/*",
-	} {
+	folders := []string{"operate"}
+	for folder := range strings.FieldsSeq(`daemon member member/setting member/cabling api api/* machine/package machine/setup
+		base/* disk/* network/* core/* vm/* pool/* web/* observe/* ops/* ops/manage/*`) {
+		folders = append(folders, "../../xen/"+folder)
+	}
+	for _, folder := range folders {
 		paths, err := filepath.Glob(folder + "/*")
 		require.NoError(t, err)
 		require.NotEmpty(t, paths, folder)
