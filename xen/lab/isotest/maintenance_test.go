@@ -5,7 +5,6 @@ package isotest
 import (
 	"cmp"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -24,7 +23,7 @@ type maintainedSite struct {
 	kit     string    // that image with a higher version
 }
 
-// TestInstalledUpdatesAndRepairs upgrades a pool of the last release, and then updates it, replaces its disks and backs it up to file
+// TestInstalledUpdatesAndRepairs upgrades a pool of the last release with a kit, and then updates it, replaces its disks and backs it up to file
 // servers, while clients use two guests. "make iso-test" runs it, and HOLDFAST_SERVERS works as for TestInstalledServers.
 // It needs the real root, because the file servers open files by handle and change their groups.
 func TestInstalledUpdatesAndRepairs(t *testing.T) {
@@ -50,6 +49,7 @@ func TestInstalledUpdatesAndRepairs(t *testing.T) {
 		{"first-boot", s.firstBootWithShares},
 		{"create-pool", s.createPool},
 		{"create-guests", s.createServingGuests},
+		{"upload-upgrade", s.uploadUpgrade},
 		{"upgrade", s.underLoad(s.upgrade)},
 		{"nfs", s.backUpToNFS},
 		{"smb", s.backUpToSMB},
@@ -119,20 +119,24 @@ func (s maintainedSite) underLoad(step func(*testing.T)) func(*testing.T) {
 	}
 }
 
-// upgrade follows the manual of the released commit, which has the administrator restart a daemon that systemd does not run.
+// upgradeName is that of this commit's image in the pool.
+const upgradeName = "upgrade.iso"
+
+func (s maintainedSite) uploadUpgrade(t *testing.T) {
+	output, err := s.onWitness(t.Context(), "iso upload "+s.current.image+" --name "+upgradeName).CombinedOutput()
+	require.NoError(t, err, "%s", output)
+}
+
+// upgrade follows the manual of the released commit. The witness has no helper, so its administrator upgrades it by hand.
 func (s maintainedSite) upgrade(t *testing.T) {
 	s.stopWitness(t)
 	s.current.startWitness(t)
-	deb := s.current.extractPackage(t, "holdfast")
-	s.onBoth(t, func(t *testing.T, host *server) {
-		command(t, "cp", deb, host.file("holdfast.deb"))
-		host.download(t, s.folder, filepath.Base(host.file("holdfast.deb")))
-		host.run(t, "DEBIAN_FRONTEND=noninteractive apt-get -q -y install ./"+host.name+"-holdfast.deb")
-	})
 	s.awaitHealth(t)
-	s.a.run(t, "holdfast upgrade --dry-run")
-	s.a.run(t, "holdfast upgrade")
-	s.requireVersion(t, deb)
+	earlier := s.status(t).Rollout
+	s.a.run(t, "holdfast update --dry-run --kit "+upgradeName)
+	s.a.run(t, "holdfast update --no-wait --kit "+upgradeName)
+	s.awaitRollout(t, earlier)
+	s.requireVersion(t, s.current.extractPackage(t, "holdfast"))
 }
 
 // requireVersion demands that the daemons of both hosts are those of a package.

@@ -37,7 +37,7 @@ func outputOf(t *testing.T, name string, arguments ...string) string {
 // serveKernel serves an apt repository that has the kernel of the installed image under a higher version, and returns that package's name.
 func (s maintainedSite) serveKernel(t *testing.T) string {
 	folder := t.TempDir()
-	name := outputOf(t, "sh", "testdata/repack-kernel.sh", s.image, folder, repacked)
+	name := outputOf(t, "sh", "testdata/repack-kernel.sh", s.current.image, folder, repacked)
 	listener, err := net.Listen("tcp", repository)
 	require.NoError(t, err)
 	t.Cleanup(func() { listener.Close() })
