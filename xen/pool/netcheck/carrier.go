@@ -2,13 +2,11 @@ package netcheck
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"time"
 
 	"holdfast/engine/model"
 	"holdfast/xen/network/netprobe"
-	"holdfast/xen/pool/cluster"
 )
 
 const methodCarrier = "guest-network.carrier"
@@ -82,12 +80,12 @@ func (c *Checker) lacksEvidence(f *facts, id model.NodeID) bool {
 	ctx, cancel := context.WithTimeout(c.cfg.Node.Context(), 3*f.Period)
 	defer cancel()
 	q := &carrierQuestion{SpotCheck: !o.inGrace(id)}
-	state, err := cluster.AskOver[carrierQuestion, carrierState](ctx, c.cfg.Cluster, id, f.linkTo(id), methodCarrier, q)
+	state, err := ask[carrierState](ctx, c, id, f.linkTo(id), methodCarrier, q)
 	waited := time.Since(o.began)
 	switch {
-	case errors.Is(err, cluster.ErrUnsupported): // its hypervisor sends no probes, so it can give none
-		return false
 	case err != nil:
+	case state == nil: // it can give no evidence
+		return false
 	case state.Waiting:
 		o.graceEnd[id] = time.Now().Add(netprobe.Grace(f.Period))
 		return true

@@ -16,15 +16,25 @@ func (c *Checker) callContext() (context.Context, context.CancelFunc) {
 	return context.WithTimeout(c.cfg.Node.Context(), roundsPerDetection*c.facts.Load().Period)
 }
 
+// ask calls a method of another host's Checker. The result is nil if that host has none, because its hypervisor sends no probes.
+func ask[Result, Argument any](ctx context.Context, c *Checker, id model.NodeID, l model.Link, method string, a *Argument) (*Result, error) {
+	result, err := cluster.AskOver[Argument, Result](ctx, c.cfg.Cluster, id, l, method, a)
+	if errors.Is(err, cluster.ErrUnsupported) {
+		return nil, nil
+	}
+	return result, err
+}
+
 // compare exchanges views with a host. If that fails, the prober asks for it again.
 func (c *Checker) compare(with model.NodeID, own *netprobe.View, delivered func()) {
 	ctx, cancel := c.callContext()
 	defer cancel()
-	theirs, err := cluster.AskOver[netprobe.View, netprobe.View](ctx, c.cfg.Cluster, with, c.facts.Load().linkTo(with), methodCompare, own)
-	if errors.Is(err, cluster.ErrUnsupported) {
-		theirs = &netprobe.View{} // its hypervisor sends no probes
-	} else if err != nil {
+	theirs, err := ask[netprobe.View](ctx, c, with, c.facts.Load().linkTo(with), methodCompare, own)
+	if err != nil {
 		return
+	}
+	if theirs == nil {
+		theirs = &netprobe.View{}
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
