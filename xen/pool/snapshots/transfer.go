@@ -1,6 +1,7 @@
 package snapshots
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -11,6 +12,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/disk/snapstore"
+	"holdfast/xen/member/link"
 	"holdfast/xen/pool/cluster"
 	"holdfast/xen/vm/volume"
 )
@@ -38,6 +40,7 @@ type transferService struct {
 	store            *snapstore.Store
 	inWindow         func(ctx context.Context, peer model.NodeID, bytes int64, transfer func() error) error
 	dial, dialSurvey dialer
+	renewAfter       int64    // 0: link.RenewAfter
 	newest           sync.Map // taken, by model.VMID
 }
 
@@ -95,7 +98,12 @@ func (s *transferService) Fetch(ctx context.Context, local *volume.Volume, id st
 			return err
 		}
 		return s.withStream(ctx, from, id, func(h *header, conn net.Conn) error { // only now does its intent cover the time of the clone
-			r := &repair{conn: conn, asksForHoles: h.TellsHoles}
+			r := &repair{conn: conn, asksForHoles: h.TellsHoles, renewAfter: cmp.Or(s.renewAfter, link.RenewAfter)}
+			defer func() { _ = r.conn.Close() }()
+			r.reconnect = func() (net.Conn, error) {
+				conn, _, err := connect(ctx, s.dial, from, id)
+				return conn, err
+			}
 			r.inWindow = func(bytes int64, transfer func() error) error { return s.inWindow(ctx, from, bytes, transfer) }
 			if basis != nil {
 				r.suspect = basis.Suspects(h.Intent)

@@ -60,7 +60,11 @@ func chunkOf(data []byte, i int) []byte { return data[i*chunk : min(len(data), (
 
 // repair is a snapstore.Source that makes its target equal to the holder's snapshot, whatever that had in the suspect pieces.
 type repair struct {
-	conn     net.Conn
+	conn net.Conn
+	// reconnect replaces conn whenever the pieces that were asked for since have renewAfter bytes, so that TLS gets new keys.
+	reconnect         func() (net.Conn, error)
+	renewAfter, asked int64
+
 	inWindow func(bytes int64, transfer func() error) error
 	suspect  func(*snapstore.Piece) bool // nil: all are
 	// original is the holder, if the target is a clone of a copy that nobody has written to since the instant. Otherwise it is nil.
@@ -75,6 +79,10 @@ func (r *repair) Fill(p *snapstore.Piece) error {
 	if skipped, err := r.skipHole(p); skipped || err != nil {
 		return err
 	}
+	if err := r.renewIfWorn(); err != nil {
+		return err
+	}
+	r.asked += p.Size
 	span := snapstore.Span{Disk: p.Disk, Offset: p.Offset, Size: p.Size}
 	q := newQuery(span)
 	err := send(r.conn, q)
@@ -91,6 +99,19 @@ func (r *repair) Fill(p *snapstore.Piece) error {
 	return r.inWindow(p.Size, func() error {
 		return r.fetch(p, ours, func() bool { return unreadable == nil && r.isOriginal(span, present) })
 	})
+}
+
+func (r *repair) renewIfWorn() error {
+	if r.asked < r.renewAfter {
+		return nil
+	}
+	conn, err := r.reconnect()
+	if err != nil {
+		return err
+	}
+	_ = r.conn.Close() // all its queries are answered
+	r.conn, r.asked = conn, 0
+	return nil
 }
 
 // skipHole skips a hole that both hosts have at a piece.

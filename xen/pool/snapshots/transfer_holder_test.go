@@ -51,6 +51,21 @@ func put(t *testing.T, s *transferService, id string, data []byte) {
 	}))
 }
 
+func TestFetchRenewsItsConnection(t *testing.T) {
+	holder, s := newService(t), newService(t)
+	data := bytes.Repeat([]byte("x"), 2*snapstore.PieceBytes+chunk)
+	put(t, holder, "a", data)
+	connections := 0
+	s.renewAfter = snapstore.PieceBytes
+	s.dial = func(ctx context.Context, to model.NodeID, id string) (net.Conn, error) {
+		connections++
+		return dialerOf(holder, answer)(ctx, to, id)
+	}
+	require.NoError(t, s.Fetch(t.Context(), nil, "a", 1, snapstore.Options{}))
+	require.True(t, bytes.Equal(data, imageOf(t, s)))
+	require.Equal(t, 4, connections, "one for the manifest, and one for each piece")
+}
+
 // checker returns one for the snapshot "a". nil stands for a holder that is unreachable.
 func checker(t *testing.T, s *transferService, others ...*transferService) *snapstore.Checker {
 	stored, err := s.store.Open("a")
