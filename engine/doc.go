@@ -54,7 +54,7 @@
 //	├──► probe                              whether the target of a planned move answers
 //	├──► inquiry                            the records of the other copies, before a daemon first uses its own
 //	├──► proposal                           the next generation, which the log is asked for
-//	└──► pendingMove ──► partner            an operator's order that takes several steps
+//	└──► pendingMove ──► partner            an operator's command that takes several steps
 //
 // # Three ways through the engine
 //
@@ -64,53 +64,53 @@
 //
 // A guest's write at level ha, until the guest is told that it is done:
 //
-//	node.go             gives the VM what happens to it
-//	vm/events.go        finds the part that it concerns
-//	vm/disk.go          has the mirror do it: Primary where the VM runs, Replica on the other home
-//	mirror/primary.go   what the write waits for: earlier ones, a copy of its extent, the record of its intent
-//	mirror/op.go        which writes are under way, and what each waits for
-//	mirror/issue.go     to which copies it goes, and which of them the guest waits for
-//	mirror/extents.go   where the copies may differ
-//	receive.go          gives the VM what the other home says
-//	mirror/replica.go   in which order writes get on the other copy, and up to which they are acknowledged
-//	mirror/complete.go  what can go on now, and when the guest is told
+//	node.go               gives the VM what happens to it
+//	vm/events.go          finds the part that it concerns
+//	vm/disk.go            has the mirror do it: Primary where the VM runs, Replica on the other home
+//	mirror/primary.go     what the write waits for: earlier ones, a copy of its extent, the record of its intent
+//	mirror/op.go          which writes are under way, and what each waits for
+//	mirror/issue.go       to which copies it goes, and which of them the guest waits for
+//	mirror/extents.go     where the copies may differ
+//	receive.go            gives the VM what the other home says
+//	mirror/replica.go     in which order writes get on the other copy, and up to which they are acknowledged
+//	mirror/complete.go    what can go on now, and when the guest is told
 //
 // A checkpoint, from the end of its epoch until the output of that epoch leaves:
 //
-//	node.go             wakes the VM
-//	vm/vm.go            wakes its parts
-//	pair/primary.go     whether the other home still answers; in the end, that the output may leave
-//	vm/events.go        whether there is anything to decide before the next checkpoint
-//	vm/run.go           whether the guest stays suspended, for the other home to go on with
-//	vm/pairing.go       brings disk and memory of an epoch together, on both homes
-//	vm/balks.go         has a guest rest that did not stand still
-//	pair/capture.go     has the epoch captured, then sends it
-//	pair/schedule.go    how long an epoch lasts
-//	mirror/primary.go   which write is the last of the epoch
-//	receive.go          gives the VM what the other home says
-//	pair/secondary.go   when the checkpoint has all its disk writes, and is acknowledged
+//	node.go               wakes the VM
+//	vm/vm.go              wakes its parts
+//	pair/primary.go       whether the other home still answers; in the end, that the output may leave
+//	vm/events.go          whether there is anything to decide before the next checkpoint
+//	vm/run.go             whether the guest stays suspended, for the other home to go on with
+//	vm/pairing.go         brings disk and memory of an epoch together, on both homes
+//	vm/suspend_backoff.go how long a guest rests after it failed to suspend
+//	pair/capture.go       has the epoch captured, then sends it
+//	pair/schedule.go      how long an epoch lasts
+//	mirror/primary.go     which write is the last of the epoch
+//	receive.go            gives the VM what the other home says
+//	pair/secondary.go     when the checkpoint has all its disk writes, and is acknowledged
 //
 // A failover, from the silence of the host that ran the VM until the other home launches it, which is a start like any other:
 //
-//	node.go             looks who is silent, and has the VMs reconciled
-//	silence.go          from when on a host counts as silent
-//	vm/vm.go            what this host is to the VM; takes its new configuration
-//	vm/secondary.go     whether this home may take the VM over, and how long it waits before it asks
-//	pair/secondary.go   acknowledges nothing more of the old generation
-//	vm/proposal.go      asks the log until it has decided
-//	log.go              applies what is decided, to the pool first and then to its VMs
-//	control/drain.go    what is decided, because a majority has it
-//	pool/apply.go       whether the change is legal, and what it makes of the VM's configuration
-//	vm/launch.go        whether this life of the host may launch the VM, and from what: the memory that is held here, or the disk
-//	vm/boot_failures.go when the attempts to boot began
+//	node.go               looks who is silent, and has the VMs reconciled
+//	silence.go            from when on a host counts as silent
+//	vm/vm.go              what this host is to the VM; takes its new configuration
+//	vm/secondary.go       whether this home may take the VM over, and how long it waits before it asks
+//	pair/secondary.go     acknowledges nothing more of the old generation
+//	vm/proposal.go        asks the log until it has decided
+//	log.go                applies what is decided, to the pool first and then to its VMs
+//	control/drain.go      what is decided, because a majority has it
+//	pool/apply.go         whether the change is legal, and what it makes of the VM's configuration
+//	vm/launch.go          whether this life of the host may launch the VM, and from what: the memory that is held here, or the disk
+//	vm/boot_failures.go   when the attempts to boot began
 //
 // # Operators' commands
 //
-// Any member accepts an Order, and gives it one final answer. A command that cannot finish at once waits in one of four stages:
+// Any member accepts a model.Command, and gives it one final answer. A command that cannot finish at once waits in one of four stages:
 //
-//	order ──► forwardedCommand ══► receipt, on the host that has to carry it out
-//	  │                               │
-//	  └───────────► dispatch ◄────────┘
+//	command ──► forwardedCommand ══► receipt, on the host that has to carry it out
+//	  │                                 │
+//	  └───────────► dispatch ◄──────────┘
 //	                   ├─► logCommand         one entry of the log: members, policies, documents, levels, on and off
 //	                   ├─► pendingOverride    declare-dead
 //	                   └─► vm.pendingMove     a migration, a move of the second copy, a start from the recovery copy, a fail-back

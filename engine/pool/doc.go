@@ -1,6 +1,6 @@
 // Package pool is what the members of a pool agree on. It is the state machine behind the control log. The members
 // agree on who they are, on the configuration of every VM, and on the faults counted against components. They also
-// agree on the overrides of operators, and on which orders of each member are decided.
+// agree on the overrides of operators, and on which commands of each member are decided.
 //
 //	proposer ── Command ──► control log ── committed, in order ──► State.Apply
 //
@@ -56,9 +56,9 @@
 // that would give one of them to a second VM. Changes without that flag are applied as earlier releases apply them, so an old log
 // replays to the same state, and State.Duplicates lists what it has twice.
 //
-// # Orders
+// # Numbered commands
 //
-// What people order about the pool and its components names no generation. A member proposes such a command until it is
+// An operator's command about the pool or its components names no generation. A member proposes it until it is
 // decided. Each command has a number of its member instead, and the log decides each number once (Kind.Numbered).
 //
 // # Shared storage

@@ -18,7 +18,7 @@
 //
 // What freezes also thaws: pairs belong together and are drawn together.
 //
-// Orders of an operator are drawn like faults: alone, in bursts, and with something that goes wrong right after them.
+// Operators' commands are drawn like faults: alone, in bursts, and with something that goes wrong right after them.
 // Policies and named homes fit each other at the beginning of a plan; what becomes of them is up to the pool.
 //
 // The package only writes plans, and never runs anything. It does not know whether the protocol promises to survive

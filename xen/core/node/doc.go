@@ -23,6 +23,6 @@
 //   - Every effect has a handler, or TestEveryEffectHasAHandler fails.
 //   - Queues are bounded. A full inbox slows its senders down. Messages that cannot be queued are dropped, and the engine repeats them.
 //     A worker's overflow ends the daemon.
-//   - Safety rules belong in package runner, where campaigns execute them too.
+//   - Safety rules belong in engine/runner, where campaigns execute them too.
 //   - No mutex is held across I/O, or tests in virtual time stop. Use a channel or iolock.Mutex.
 package node

@@ -1,8 +1,8 @@
 // Package manage is what operators talk to: it implements api.Member, so the command line, and any other listener that can name its
 // caller, gets the same authorization, admission checks and answers.
 //
-// This package only connects the parts. Package runner takes every command through the same steps. The other packages below this one
-// are families of commands, each with its own dependencies and its own table, and package admission has the checks that they share.
+// This package only connects the parts. Below it, manage/runner takes every command through the same steps, and manage/admission has
+// shared checks. The other packages are families of commands, each with its own dependencies and its own table.
 //
 // The wiring calls New before it starts the node, and runs CleanUpImports and ContinueInterrupted in goroutines.
 package manage

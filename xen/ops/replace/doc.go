@@ -26,7 +26,7 @@
 //	after start      the VM has its new disks, and only one copy until the other home has them too
 //
 // The function next is the machine, and is pure. A Runner reads its state in the node's loop, and performs each step outside. The
-// orders that follow from the documents are each for one generation of the VM, so several members may be at them at once.
+// commands that follow from the documents are each for one generation of the VM, so several members may be at them at once.
 //
 // The package admits nothing and words no answer: that is up to the command, which passes its checks in the Job.
 //

@@ -4,7 +4,7 @@
 //	 (phases, judge)     ▲                      │     ◄──► machine (hypervisor, guests, clients, disks)
 //	                     └──── observer ◄── daemon.Hooks
 //
-// The daemons get the engine timing that scripts are written for, and orders through the operators' API. Everything waits on
+// The daemons get the engine timing that scripts are written for, and commands through the operators' API. Everything waits on
 // channels and timers, so a run takes real time in a program and virtual time in a testing/synctest bubble.
 //
 // The goroutine that calls Run owns the pool and its members. Daemons and operators reach it through the agenda. The observer

@@ -6,7 +6,8 @@
 //
 // A recovery copy gets the guest's completed writes through package recovery. On its host the same copy is opened with a journal.
 //
-// The engine sees no disk data, only numbers. The data waits in payload caches until an effect names it.
+// The engine sees no disk data, only numbers. The data waits in payload caches until an effect names it. Perform is in effects.go,
+// and Send and Receive, which carry a write's data to the peer, are in payloads.go.
 //
 // The engine serves a guest's disks only once it has started, but QEMU reads from each disk while it loads a twin's state. Until then
 // reads are answered from the local copy (early_reads.go), which matches the checkpoint because all writes still wait.

@@ -68,7 +68,7 @@ func (r Request) Patience() time.Duration {
 	return command.Patience()
 }
 
-// A Planner turns a request into a plan. It runs in the loop, and changes nothing. Its error is the answer: see answerError.
+// A Planner turns a request into a plan. It runs in the loop, and changes nothing. Its error is the answer: see AnswerError.
 type Planner func(Request) (*Plan, error)
 
 // An Inspector gathers what a command's planner cannot find out in the loop, and returns the planner. It runs outside the loop.
@@ -81,12 +81,12 @@ type Inspector func(context.Context, Request) (Planner, error)
 //
 // Package api refuses a browser any command that is not on its allow-list, whichever Member it serves.
 type Command struct {
-	// Role is the least that the caller needs. A request for which adminIf is true needs an administrator.
+	// Role is the least that the caller needs. A request for which AdminIf is true needs an administrator.
 	Role    api.Role
 	AdminIf func(Request) bool
 
 	// These are for a caller who lacks the role. Line is the command as it is typed, which the refusal suggests with sudo.
-	// obstacle returns a refusal that an administrator would get too, and that is then given instead. reduced replaces the refusal
+	// Obstacle returns a refusal that an administrator would get too, and that is then given instead. Reduced replaces the refusal
 	// by the part of the command that the caller may run, outside the loop.
 	Line     func(Request) string
 	Obstacle func(Request) error
@@ -94,7 +94,7 @@ type Command struct {
 
 	// Forward returns the name of the host that has to run the command, or "" for this member; nil: any member can.
 	Forward func(Request) string
-	// Locate takes the place of forward if other hosts have to be asked. It runs outside the loop, and may refuse.
+	// Locate takes the place of Forward if other hosts have to be asked. It runs outside the loop, and may refuse.
 	Locate func(context.Context, Request) (string, error)
 
 	// A command has either a planner, or an inspector that returns one.

@@ -22,7 +22,7 @@ type Plan struct {
 	EngineCommand model.Command
 	// Unconditional says that the request's Expect is only checked when it is planned, and that UntilBoot does not apply.
 	Unconditional bool
-	// Local says that there is nothing for the engine to do or to refuse: order only names the VM or member.
+	// Local says that there is nothing for the engine to do or to refuse: EngineCommand only names the VM or member.
 	Local bool
 	// WorksOn is the host to which it gives work, if it must not be in maintenance for that.
 	WorksOn model.NodeID
@@ -65,12 +65,12 @@ type Plan struct {
 	Undo  func(done func())
 	// Prepare comes before the command is submitted. It runs outside the loop, and may take long.
 	Prepare func(context.Context) error
-	// Renew points the order at the VM's current generation: after Prepare, and whenever the engine finds it stale. It returns
-	// false if the order no longer applies.
+	// Renew points the command at the VM's current generation: after Prepare, and whenever the engine finds it stale. It returns
+	// false if the command no longer applies.
 	Renew func(*model.Command) bool
 	// FollowUp comes after the command is done and before the answer. It runs outside the loop.
 	FollowUp func(context.Context) error
-	// Run takes the place of the order and of FollowUp, for long work on this host. It runs outside the loop, and can be cancelled
+	// Run takes the place of EngineCommand and of FollowUp, for long work on this host. It runs outside the loop, and can be cancelled
 	// until it calls Record.Commit. Any error but an AnswerError means that the operation has failed.
 	Run func(context.Context) error
 	// Next, which Run may set, returns the plan with which the operation continues.

@@ -8,6 +8,7 @@
 // Before them, the runner checks the caller's role, and forwards a command that another host has to run. Inspect gathers what takes
 // time to find out: from other hosts, the hypervisor or devices. Plan decides from that and from the pool's state, and changes
 // nothing. The runner then asks package activity whether the command may overlap with what is under way, and checks the confirmation.
+// Runner.Plan does these three things, and each may refuse the command; refusal.go words the refusals, also those of the engine.
 // A dry run asks the host that would carry the plan out, and ends. Submit hands the engine the plan's model.Command. The type Plan
 // describes the rest.
 //
