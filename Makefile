@@ -105,6 +105,7 @@ ISO_TESTS  ?= TestInstalledServers TestInstalledSnapshots TestInstalledWindowsSt
 UPDATE_TEST = TestInstalledUpdatesAndRepairs
 AS_ROOT     = $(if $(filter 0,$(shell id -u)),,$(SUDO))
 STATICCHECK = honnef.co/go/tools/cmd/staticcheck@v0.8.2
+DEADCODE    = golang.org/x/tools/cmd/deadcode@v0.54.0
 # The commit from which an upgrade must work. A shallow clone or a source archive lacks the commit.
 RELEASED    = $(shell sed -n 's/^Released commit: `\([0-9a-f]*\)`.*/\1/p' docs/dev/README.md)
 RELEASED_ISO = $(CURDIR)/out/released-$(RELEASED).iso
@@ -303,13 +304,14 @@ portable: ## build the part of holdfast that proves for macOS and Windows; it is
 	@for system in darwin windows; do echo "build for $$system"; CGO_ENABLED=0 GOOS=$$system GOARCH=$(ARCH) $(GO) build -o /dev/null ./cmd/holdfast || exit 1; done
 
 # The tag browser only adds files, and planted replaces just two, so a single pass with them sees nearly all code.
-lint: portable script-lint ## check formatting, go vet, staticcheck and the types of the console's script
+lint: portable script-lint ## check formatting, go vet, staticcheck, unreachable functions and the types of the console's script
 	@unformatted=$$(gofmt -l .); if [ -n "$$unformatted" ]; then echo "not formatted, run make fmt:"; echo "$$unformatted"; exit 1; fi
 	$(GO) vet -tags planted,browser ./...
 	$(GO) vet ./engine/planted ./engine/internal/hunt
 	$(GO) vet -tags planted,nolab,packaging,profile ./cmd/holdfast ./cmd/holdfastd
 	$(GO) run $(STATICCHECK) -tags browser ./...
 	$(GO) run $(STATICCHECK) -tags packaging ./cmd/holdfast
+	@dead=$$(GOGC= $(GO) run $(DEADCODE) -test -tags planted,browser ./...) || exit; if [ -n "$$dead" ]; then echo "$$dead"; exit 1; fi
 
 fmt: build ## format Go code and scenario scripts
 	gofmt -w .

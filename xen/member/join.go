@@ -51,7 +51,7 @@ func JoinOver(ctx context.Context, network link.Network, t *Token, name string, 
 	i := &Identity{Pool: t.Pool, Role: t.Role, Key: key}
 	ctx, cancel := context.WithTimeout(ctx, joinTime)
 	defer cancel()
-	conn, err := link.DialJoinOver(ctx, network, "", t.Address, t.Key, i.PrivateKey())
+	conn, err := link.DialJoin(ctx, network, "", t.Address, t.Key, i.PrivateKey())
 	if err != nil {
 		return nil, fmt.Errorf("reach the pool %s: %w", t.Pool, err)
 	}

@@ -89,13 +89,9 @@ func (n *Net) security(expect model.NodeID, protocols ...string) *tls.Config {
 	}
 }
 
-// DialJoin connects a machine that is no member yet, and will have key, to the member whose address and key its token says.
-func DialJoin(ctx context.Context, address string, expect Fingerprint, key ed25519.PrivateKey) (net.Conn, error) {
-	return DialJoinOver(ctx, nil, "", address, expect, key)
-}
-
-// DialJoinOver is like DialJoin on the given network; nil: TCP. from is passed to Network.Dial.
-func DialJoinOver(ctx context.Context, network Network, from, address string, expect Fingerprint, key ed25519.PrivateKey) (net.Conn, error) {
+// DialJoin connects a machine that is no member yet, and will have key, to the member whose address and key its token says. A nil
+// network is TCP. from is passed to Network.Dial.
+func DialJoin(ctx context.Context, network Network, from, address string, expect Fingerprint, key ed25519.PrivateKey) (net.Conn, error) {
 	if network == nil {
 		network = tcp{}
 	}
