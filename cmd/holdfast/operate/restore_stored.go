@@ -1,12 +1,16 @@
 package operate
 
 import (
+	"context"
 	"errors"
+	"slices"
 
+	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
+	rpc "holdfast/xen/api/holdfast/v1/holdfastv1connect"
 )
 
 // fromDestination has the pool restore a backup that one of its destinations holds.
@@ -36,10 +40,25 @@ func (r *restoring) fromDestination(cmd *cobra.Command) (err error) {
 	} else {
 		restore.As = &v1.NewVM{Name: r.name, Level: r.level, Second: r.second, Connected: r.connected, Disconnected: r.disconnected}
 		err = rejectFlags(cmd, "because the pool has no VM "+r.name, "discard-present", "timeout", "backup-of")
+		if err == nil && !r.connected && !r.disconnected { // a host with efa71654 connects the NICs by default
+			restore.As.Disconnected, err = r.getsAnotherName(cmd.Context())
+		}
 	}
 	if err != nil {
 		return err
 	}
 	// A new VM is confirmed too, because a mistyped name would boot a second instance of a server.
 	return r.risk(cmd.Context(), request, r.name, r.confirmed)
+}
+
+// getsAnotherName reports whether the destination lists the backup as that of a VM with another name than the new one.
+func (r *restoring) getsAnotherName(ctx context.Context) (bool, error) {
+	list, err := api.ServiceClient(r.client(), rpc.NewDestinationsClient).List(ctx, connect.NewRequest(&v1.ListDestinationsRequest{}))
+	if err != nil {
+		return false, r.failed(ctx, err)
+	}
+	isOfAnotherVM := func(b *v1.StoredBackup) bool { return b.Name == r.path && b.Vm != r.name }
+	return slices.ContainsFunc(list.Msg.Destinations, func(d *v1.Destination) bool {
+		return d.Name == r.destination && slices.ContainsFunc(d.Backups, isOfAnotherVM)
+	}), nil
 }

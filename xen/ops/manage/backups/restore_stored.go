@@ -71,9 +71,6 @@ func (m *Commands) locateBackup(ctx context.Context, r runner.Request) (string, 
 	if err != nil {
 		return "", err
 	}
-	if as := asked.As; as != nil && as.Name != found.Vm && !as.Connected {
-		as.Disconnected = true // that is the default, but a host with efa71654 would boot it with the addresses of the original
-	}
 	host, err := runner.InLoop(m.node, func() string {
 		var able model.NodeSet
 		for id := range m.node.Members().Hosts.All() {
