@@ -148,7 +148,7 @@ func (b *Baseline) compareSums(ctx context.Context, p Place, data device.Device,
 	if err != nil {
 		return false, err
 	}
-	blank, err := p.openBlankMap(p.devices().OpenReadOnly, state.Opening)
+	blank, err := p.readBlankMap(p.devices().OpenReadOnly, state.Opening)
 	if err != nil {
 		return false, errors.Join(err, file.Close())
 	}

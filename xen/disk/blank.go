@@ -36,6 +36,15 @@ func (p Place) openBlankMap(open func(path string, size int64) (device.Device, e
 	return blank, nil
 }
 
+// readBlankMap is openBlankMap for a caller who writes no checksums, and so can do without a map that is unreadable.
+func (p Place) readBlankMap(open func(path string, size int64) (device.Device, error), opening uint64) (*sums.BlankMap, error) {
+	blank, err := p.openBlankMap(open, opening)
+	if errors.Is(err, sums.ErrUnreadableMap) {
+		return nil, nil
+	}
+	return blank, err
+}
+
 // takeBlankMap returns the map for a copy that is being opened, and replaces one that cannot be used. It returns nil if there is no room
 // for one, or no use. The new opening voids whatever is left then, and the table stores each checksum.
 func (p Place) takeBlankMap(table device.Device, head *intentlog.Head, lastOpening uint64) *sums.BlankMap {
@@ -66,7 +75,7 @@ func (p Place) openSums(head *intentlog.Head, state *intentlog.State) (*sums.Sum
 	if err != nil {
 		return nil, err
 	}
-	blank, err := p.openBlankMap(p.devices().OpenReadOnly, state.Opening)
+	blank, err := p.readBlankMap(p.devices().OpenReadOnly, state.Opening)
 	if err != nil {
 		return nil, errors.Join(err, file.Close())
 	}

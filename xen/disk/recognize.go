@@ -151,7 +151,7 @@ func (c *comparison) compareChecksums(p Place, index int, d device.Device, backu
 	if err != nil {
 		return err
 	}
-	blank, err := p.openBlankMap(device.ReadOnly.Open, state.Opening)
+	blank, err := p.readBlankMap(device.ReadOnly.Open, state.Opening)
 	if err != nil {
 		return errors.Join(err, file.Close())
 	}

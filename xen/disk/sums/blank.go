@@ -1,6 +1,7 @@
 package sums
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -62,6 +63,9 @@ func groupsOf(begin int, sums []Sum) iter.Seq2[groupSet, []Sum] {
 // ErrStaleMap is returned for a BlankMap that is not known to describe its table.
 var ErrStaleMap = errors.New("the map of blank blocks is out of date")
 
+// ErrUnreadableMap is returned if it cannot be told for which openings a BlankMap counts. Only a reader can do without it then.
+var ErrUnreadableMap = errors.New("read the map of blank blocks")
+
 // BlankMap lets a table have the sum Blank for the holes of a disk without storing it for each block. It has a bit for each group:
 //
 //	bit   the group in the table   its sums
@@ -81,6 +85,7 @@ type BlankMap struct {
 	dirty      map[int64]bool     // by sector
 	superseded map[int64]groupSet // by page: bits of groups that the table has, perhaps not durably
 	unsynced   bool
+	unread     error // why a sector could not be read
 
 	syncing iolock.Mutex // as in Sums; before mu
 	failed  bool
@@ -104,7 +109,7 @@ func OpenBlankMap(d device.Device, opening uint64) (*BlankMap, error) {
 	device.Evict(d, 0, d.Size()) // the kernel would go on showing what it could not write
 	var head [sector]byte
 	if _, err := d.ReadAt(head[:], 0); err != nil {
-		return nil, fmt.Errorf("read the map of blank blocks: %w", err)
+		return nil, fmt.Errorf("%w: %w", ErrUnreadableMap, err)
 	}
 	last, next := binary.LittleEndian.Uint64(head[len(mapMagic):]), binary.LittleEndian.Uint64(head[len(mapMagic)+8:])
 	if head != mapHeader(last, next) || opening != last && opening != next {
@@ -138,14 +143,14 @@ func (m *BlankMap) Renew(last, next uint64) error {
 	return m.d.Sync()
 }
 
-// Load reads all of the map now, so that no later use meets a bad sector.
+// Load reads all of the map now. After an error it is better replaced, because its bad sector may take no write either.
 func (m *BlankMap) Load() error {
 	for page := int64(0); m.covers(page); page += mapPages {
-		if _, err := m.groups(page); err != nil {
-			return err
-		}
+		m.groups(page)
 	}
-	return nil
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.unread
 }
 
 func sectorOf(page int64) int64 { return 1 + page/mapPages }
@@ -158,61 +163,50 @@ func (m *BlankMap) covers(page int64) bool {
 	return m != nil && (sectorOf(page)+1)*sector <= m.d.Size()
 }
 
-// entry returns the bits of a page that the map covers. A damaged sector has none. The caller holds mu.
-func (m *BlankMap) entry(page int64) (*groupSet, error) {
+// entry returns the bits of a page that the map covers. A sector that is damaged or unreadable has none: that only leaves holes without
+// sums, and must not keep anybody from the data. The caller holds mu.
+func (m *BlankMap) entry(page int64) *groupSet {
 	number := sectorOf(page)
 	b := m.sectors[number]
 	if b == nil {
 		b = new([sector]byte)
-		if _, err := m.d.ReadAt(b[:], number*sector); err != nil {
-			return nil, fmt.Errorf("read the map of blank blocks: %w", err)
-		}
-		if !device.IsBlank(b[:]) && *b != sealed(number, *b) {
+		_, err := m.d.ReadAt(b[:], number*sector)
+		m.unread = cmp.Or(m.unread, err)
+		if err != nil || !device.IsBlank(b[:]) && *b != sealed(number, *b) {
 			clear(b[:])
 			m.dirty[number] = true // or a later read might return bits that should have been cleared since
 		}
 		m.sectors[number] = b
 	}
-	return &b[page%mapPages], nil
+	return &b[page%mapPages]
 }
 
 // groups returns the bits of a page.
-func (m *BlankMap) groups(page int64) (groupSet, error) {
+func (m *BlankMap) groups(page int64) groupSet {
 	if !m.covers(page) {
-		return 0, nil
+		return 0
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	bits, err := m.entry(page)
-	if err != nil {
-		return 0, err
-	}
-	return *bits, nil
+	return *m.entry(page)
 }
 
 // change sets and clears some bits of a page, in memory.
-func (m *BlankMap) change(page int64, set, cleared groupSet) error {
+func (m *BlankMap) change(page int64, set, cleared groupSet) {
 	if !m.covers(page) {
-		return nil
+		return
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	bits, err := m.entry(page)
-	if err != nil {
-		return err
-	}
+	bits := m.entry(page)
 	if next := *bits&^cleared | set; next != *bits {
 		*bits, m.dirty[sectorOf(page)] = next, true
 	}
-	return nil
 }
 
 // expand completes a page that was read from the table.
-func (m *BlankMap) expand(page int64, sums []Sum) error {
-	bits, err := m.groups(page)
-	if err != nil || bits == 0 {
-		return err
-	}
+func (m *BlankMap) expand(page int64, sums []Sum) {
+	bits := m.groups(page)
 	for group, part := range groupsOf(0, sums) {
 		if bits&group != 0 && isUnknown(part) {
 			copy(part, blankGroup[:])
@@ -220,24 +214,21 @@ func (m *BlankMap) expand(page int64, sums []Sum) error {
 		}
 	}
 	m.supersede(page, bits)
-	return nil
 }
 
 // beforeWrite precedes the write of a page to the table, and returns the groups for supersede. The bit of a group without sums is cleared
 // first: if the table has had other sums there, zeros would bring the bit back into force. overHole says that it has had none.
 func (m *BlankMap) beforeWrite(page int64, sums []Sum, overHole bool) (groupSet, error) {
-	bits, err := m.groups(page)
-	if err != nil || bits == 0 {
-		return 0, err
-	}
+	bits := m.groups(page)
 	var unknown groupSet
 	for group, part := range groupsOf(0, sums) {
 		if bits&group != 0 && isUnknown(part) {
 			unknown |= group
 		}
 	}
-	if err := m.change(page, 0, unknown); err != nil || unknown == 0 || overHole {
-		return bits &^ unknown, err
+	m.change(page, 0, unknown)
+	if unknown == 0 || overHole {
+		return bits &^ unknown, nil
 	}
 	return bits &^ unknown, m.sync()
 }
@@ -274,9 +265,7 @@ func (m *BlankMap) syncAfter(syncTable func() error) error {
 		return err
 	}
 	for page, groups := range superseded {
-		if err := m.change(page, 0, groups); err != nil {
-			return err
-		}
+		m.change(page, 0, groups)
 	}
 	return m.sync()
 }

@@ -235,6 +235,37 @@ func TestLostPageDoesNotPassForBlank(t *testing.T) {
 	require.Zero(t, got[0])
 }
 
+// badSector cannot read one sector of a file.
+type badSector struct {
+	*sparseFile
+	at int64
+}
+
+func (f badSector) ReadAt(b []byte, at int64) (int, error) {
+	if at == f.at {
+		return 0, syscall.EIO
+	}
+	return f.sparseFile.ReadAt(b, at)
+}
+
+func TestUnreadableMapHasNoBits(t *testing.T) {
+	files := newMappedTable(t, pageSums*Block)
+	s, got := files.open(t), make([]Sum, pageSums)
+	require.NoError(t, s.Write(0, blankGroup[:]))
+	require.NoError(t, s.Sync())
+
+	blank, err := OpenBlankMap(badSector{files.blank, sector}, 1)
+	require.NoError(t, err)
+	s = New(files.table)
+	s.UseBlankMap(blank)
+	require.NoError(t, s.Read(0, got))
+	require.Zero(t, slices.Max(got))
+	require.ErrorIs(t, blank.Load(), syscall.EIO)
+
+	_, err = OpenBlankMap(badSector{files.blank, 0}, 1)
+	require.ErrorIs(t, err, ErrUnreadableMap)
+}
+
 func TestDamagedMapHasNoBits(t *testing.T) {
 	files := newMappedTable(t, pageSums*Block)
 	s, got := files.open(t), make([]Sum, pageSums)

@@ -69,7 +69,8 @@ func (s *Sums) copyToMap(p *page) error {
 		}
 	}
 	s.blank.restore(p.number)
-	return s.blank.change(p.number, blank, ^blank)
+	s.blank.change(p.number, blank, ^blank)
+	return nil
 }
 
 // becomeHole follows the durable erasure of a locked page.

@@ -103,11 +103,8 @@ func (h *fileHoles) noteErased(number int64) {
 func (s *Sums) inHole(p *page) bool { return p.sums == nil && s.holes.has(p.number) }
 
 // readHole is Read for a part of such a page.
-func (s *Sums) readHole(p *page, begin int, into []Sum) error {
-	blank, err := s.blank.groups(p.number)
-	if err != nil {
-		return err
-	}
+func (s *Sums) readHole(p *page, begin int, into []Sum) {
+	blank := s.blank.groups(p.number)
 	for group, part := range groupsOf(begin, into) {
 		if blank&group != 0 {
 			copy(part, blankGroup[:])
@@ -115,13 +112,12 @@ func (s *Sums) readHole(p *page, begin int, into []Sum) error {
 			clear(part)
 		}
 	}
-	return nil
 }
 
-// writeHole is Write for a part of a locked page, if that can stay a hole. Otherwise it changes nothing, and done is false.
-func (s *Sums) writeHole(p *page, begin int, sums []Sum) (done bool, err error) {
+// writeHole is Write for a part of a locked page, if that can stay a hole. Otherwise it changes nothing, and reports false.
+func (s *Sums) writeHole(p *page, begin int, sums []Sum) bool {
 	if p.sums != nil {
-		return false, nil
+		return false
 	}
 	var blanked, cleared, partial groupSet
 	for group, part := range groupsOf(begin, sums) {
@@ -131,21 +127,22 @@ func (s *Sums) writeHole(p *page, begin int, sums []Sum) (done bool, err error) 
 		case isBlank(part) && s.blank.covers(p.number):
 			blanked |= group
 		default:
-			return false, nil
+			return false
 		}
 		if len(part) < groupSums {
 			partial |= group
 		}
 	}
 	if s.holes.find(s.d, p.number); !s.inHole(p) {
-		return false, nil
+		return false
 	}
-	before, err := s.blank.groups(p.number)
+	before := s.blank.groups(p.number)
 	after := before&^cleared | blanked
-	if err != nil || (before^after)&partial != 0 {
-		return false, err
+	if (before^after)&partial != 0 {
+		return false
 	}
-	return true, s.blank.change(p.number, blanked, cleared)
+	s.blank.change(p.number, blanked, cleared)
+	return true
 }
 
 // BlankRun returns how many of the n blocks from first on have no sum, or that of zeros, before one has any other.

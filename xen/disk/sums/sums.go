@@ -161,7 +161,8 @@ func (s *Sums) read(number int64, sums *[pageSums]Sum) error {
 			s.holes.find(s.d, number)
 		}
 	}
-	return s.blank.expand(number, sums[:])
+	s.blank.expand(number, sums[:])
+	return nil
 }
 
 // ReadFrom is Read for a table that is not open and has no BlankMap.
@@ -229,7 +230,8 @@ func (s *Sums) Cached(first, last int64) bool {
 func (s *Sums) Read(first int64, sums []Sum) error {
 	return s.each(first, sums, func(p *page, begin int, part []Sum) error {
 		if s.inHole(p) {
-			return s.readHole(p, begin, part)
+			s.readHole(p, begin, part)
+			return nil
 		}
 		if err := s.load(p, false); err != nil {
 			return err
@@ -242,8 +244,8 @@ func (s *Sums) Read(first int64, sums []Sum) error {
 // Write replaces the sums of the blocks from first on.
 func (s *Sums) Write(first int64, sums []Sum) error {
 	return s.each(first, sums, func(p *page, begin int, part []Sum) error {
-		if done, err := s.writeHole(p, begin, part); done || err != nil {
-			return err
+		if s.writeHole(p, begin, part) {
+			return nil
 		}
 		if err := s.load(p, len(part) == pageSums); err != nil {
 			return err
