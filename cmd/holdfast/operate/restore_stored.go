@@ -51,14 +51,14 @@ func (r *restoring) fromDestination(cmd *cobra.Command) (err error) {
 	return r.risk(cmd.Context(), request, r.name, r.confirmed)
 }
 
-// getsAnotherName reports whether the destination lists the backup as that of a VM with another name than the new one.
+// getsAnotherName reports false only if the destination lists the backup as that of a VM with the name of the new one.
 func (r *restoring) getsAnotherName(ctx context.Context) (bool, error) {
-	list, err := api.ServiceClient(r.client(), rpc.NewDestinationsClient).List(ctx, connect.NewRequest(&v1.ListDestinationsRequest{}))
+	list, err := api.ServiceClient(r.client(), rpc.NewDestinationsClient).List(ctx, connect.NewRequest(&v1.ListDestinationsRequest{Vm: r.name}))
 	if err != nil {
 		return false, r.failed(ctx, err)
 	}
-	isOfAnotherVM := func(b *v1.StoredBackup) bool { return b.Name == r.path && b.Vm != r.name }
-	return slices.ContainsFunc(list.Msg.Destinations, func(d *v1.Destination) bool {
-		return d.Name == r.destination && slices.ContainsFunc(d.Backups, isOfAnotherVM)
+	isOfNamesake := func(b *v1.StoredBackup) bool { return b.Name == r.path && b.Vm == r.name }
+	return !slices.ContainsFunc(list.Msg.Destinations, func(d *v1.Destination) bool {
+		return d.Name == r.destination && slices.ContainsFunc(d.Backups, isOfNamesake)
 	}), nil
 }
