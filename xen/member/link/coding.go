@@ -7,8 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-
-	"google.golang.org/protobuf/encoding/protowire"
+	"time"
 
 	"holdfast/engine/model"
 	"holdfast/xen/base/buffer"
@@ -44,12 +43,26 @@ type packet struct {
 
 func (p packet) size() int64 { return int64(len(p.fields) + len(p.data)) }
 
-// fits reports whether the receiver on a route accepts a packet of this size.
+// fits reports whether the receiver on a route accepts a packet of this size, in any coding.
 func (p packet) fits(r route) bool {
 	if !r.data {
 		return p.size() <= largest
 	}
-	return p.size()+int64(len(announce(nil, p.data))) <= largestData
+	return len(p.fields) <= longestFields && p.size()+int64(len(announce(nil, p.data))) <= largestData
+}
+
+// coding returns the one on which both ends of a connection have agreed.
+func (n *Net) coding(conn *tls.Conn, listens bool) (coding, error) {
+	switch conn.ConnectionState().NegotiatedProtocol {
+	case protocolSealed:
+		_ = conn.SetDeadline(time.Now().Add(n.cfg.Silence)) // it fails on a closed connection, and so does what follows
+		s, err := newSealed(conn, listens)
+		return s, errors.Join(err, conn.SetDeadline(time.Time{}))
+	case protocolData:
+		return newRecords(conn, largestData), nil
+	default:
+		return newRecords(conn, largest), nil
+	}
 }
 
 // records has each message behind its size, in the records of TLS.
@@ -57,27 +70,16 @@ type records struct {
 	*bufio.ReadWriter
 	wire    *wire
 	largest uint32
-	pooled  bool     // the data of messages are read into pooled buffers
-	scratch [16]byte // of put
 }
 
-// recordBytes is the most that one record of TLS holds.
-const recordBytes = 16 << 10
-
-// newRecords returns the coding of a connection that nobody reads yet.
-func newRecords(conn *tls.Conn) *records {
-	// The reader always has room for a whole record, also behind a Peek, so TLS keeps nothing back from drained.
-	buffers := bufio.NewReadWriter(bufio.NewReaderSize(conn, 2*recordBytes), bufio.NewWriterSize(conn, recordBytes))
-	r := &records{ReadWriter: buffers, wire: below(conn), largest: largest}
-	if r.pooled = conn.ConnectionState().NegotiatedProtocol == protocolData; r.pooled {
-		r.largest, r.wire.readAhead = largestData, dataReadAhead
-	}
-	return r
+func newRecords(conn *tls.Conn, largest uint32) *records {
+	const record = 16 << 10
+	return &records{bufio.NewReadWriter(bufio.NewReaderSize(conn, record), bufio.NewWriterSize(conn, record)), below(conn), largest}
 }
 
 func (r *records) put(p packet) error {
-	between := announce(r.scratch[4:4], p.data)
-	size := binary.LittleEndian.AppendUint32(r.scratch[:0], uint32(p.size())+uint32(len(between)))
+	between := announce(nil, p.data)
+	size := binary.LittleEndian.AppendUint32(r.AvailableBuffer(), uint32(p.size())+uint32(len(between)))
 	for _, b := range [][]byte{size, p.fields, between, p.data} {
 		if _, err := r.Write(b); err != nil {
 			return err
@@ -101,56 +103,9 @@ func (r *records) next() (m *model.Message, err error) {
 	if size > r.largest {
 		return nil, fmt.Errorf("%w: it has %d bytes", ErrMessage, size)
 	}
-	if r.pooled {
-		start, err := r.Peek(min(int(size), recordBytes))
-		if err != nil {
-			return nil, err
-		}
-		if fields, data, found := findData(start, int(size)); found {
-			return r.nextPooled(start[:fields], data, int(size)-data)
-		}
-	}
 	b := make([]byte, size)
 	if _, err := io.ReadFull(r, b); err != nil {
 		return nil, err
 	}
 	return Decode(b)
-}
-
-// nextPooled reads a message whose fields are buffered, and whose data begin after skip bytes. The data get a buffer of their own, which
-// whoever takes the message can give back.
-func (r *records) nextPooled(fields []byte, skip, size int) (*model.Message, error) {
-	m, err := Decode(fields)
-	if err != nil {
-		return nil, err
-	}
-	_, _ = r.Discard(skip) // they are buffered
-	m.Data = buffer.Get(size)
-	if _, err := io.ReadFull(r, m.Data); err != nil {
-		return nil, err
-	}
-	return m, nil
-}
-
-// findData looks at the start of a message of a size. If data are its last field, it returns where the other fields end and where the
-// data begin.
-func findData(start []byte, size int) (fields, data int, found bool) {
-	for fields < len(start) {
-		number, kind, tag := protowire.ConsumeTag(start[fields:])
-		if tag < 0 {
-			break
-		}
-		value := start[fields+tag:]
-		if number == fieldData && kind == protowire.BytesType {
-			length, n := protowire.ConsumeVarint(value)
-			data = fields + tag + n
-			return fields, data, n > 0 && length == uint64(size-data)
-		}
-		n := protowire.ConsumeFieldValue(number, kind, value)
-		if n < 0 {
-			break
-		}
-		fields += tag + n
-	}
-	return 0, 0, false
 }

@@ -9,7 +9,7 @@
 //	          ├── questions: a short conversation about what only the other one knows
 //	          └── joins: the one conversation with a machine that is no member yet
 //
-// All are TLS 1.3 with the members' own keys. A message arrives whole and unchanged, or not at all; the engine's protocol lives with
+// All are TLS 1.3 with the members' own keys; data are sealed with keys that it gives. A message arrives whole and unchanged, or not at all; the engine's protocol lives with
 // loss, repetition and delay. A connection whose other end is silent is given up by the kernel (TCP_USER_TIMEOUT).
 // One that has ended is made anew at once, before a message needs it, and one that has carried RenewAfter bytes is replaced.
 //
@@ -43,7 +43,8 @@ import (
 // at least one version of each protocol that the release before it speaks.
 const (
 	protocolMessages = "holdfast-messages/2" // the number 1 is retired
-	protocolData     = "holdfast-data/1"     // the numbers 2 to 4 are retired
+	protocolSealed   = "holdfast-data/3"     // see sealed; the numbers 2 and 4 are retired
+	protocolData     = "holdfast-data/1"     // in TLS records
 	protocolStream   = "holdfast-stream/1"
 	protocolRecovery = "holdfast-recovery/1"
 	protocolQuestion = "holdfast-question/1"
@@ -52,7 +53,7 @@ const (
 
 // accepted are the protocols that a listener speaks, the preferred version first.
 var accepted = []string{
-	protocolMessages, protocolData, protocolStream, protocolRecovery, protocolQuestion, protocolJoin,
+	protocolMessages, protocolSealed, protocolData, protocolStream, protocolRecovery, protocolQuestion, protocolJoin,
 }
 
 // Member is who can be talked with.
@@ -136,12 +137,12 @@ func (r route) withData() []route {
 	return []route{r, {to: r.to, link: r.link, data: true}, {to: r.to, link: r.link, data: true, background: true}}
 }
 
-// protocol returns the one that a sender offers.
-func (r route) protocol() string {
+// protocols returns the versions that a sender offers.
+func (r route) protocols() []string {
 	if r.data {
-		return protocolData
+		return []string{protocolSealed, protocolData}
 	}
-	return protocolMessages
+	return []string{protocolMessages}
 }
 
 // Open listens on this member's addresses and begins to connect to the others. An address that the machine lacks is taken when it appears.
@@ -296,7 +297,7 @@ func (n *Net) accept(link model.Link, raw net.Conn) {
 		n.cfg.Recovery(link, from, stream{conn})
 	case protocolQuestion:
 		n.cfg.Question(from, conn)
-	case protocolData:
+	case protocolSealed, protocolData:
 		if w := below(conn); n.cfg.Poll > 0 && w.socket() != nil {
 			w.source = &poller{socket: w.socket(), most: n.cfg.Poll, turn: &n.polling}
 		}

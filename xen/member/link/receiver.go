@@ -13,7 +13,10 @@ func (n *Net) receive(link model.Link, from model.NodeID, conn *tls.Conn) {
 	defer below(conn).Close() // without TLS's close_notify, which would wait behind a blocked write
 	// The dialling end replaces a worn connection before this. Release efa71654 does not, but dials again and repeats what was lost.
 	below(conn).onWorn(n.cfg.RenewAfter*7/4, func() { _ = below(conn).Conn.Close() })
-	in := newRecords(conn)
+	in, err := n.coding(conn, true)
+	if err != nil {
+		return // the peer dials again
+	}
 	n.mu.Lock()
 	s := n.senders[route{to: from, link: link}]
 	n.mu.Unlock()

@@ -55,7 +55,7 @@ func (n *Net) refuse(from model.NodeID, conn *tls.Conn, why error) {
 	if err != nil || conn.SetDeadline(time.Now().Add(n.cfg.Silence)) != nil {
 		return
 	}
-	out := newRecords(conn)
+	out := newRecords(conn, largest)
 	m := &model.Message{Kind: kindRefusal, From: n.cfg.Self, To: from, Data: text}
 	if out.put(packet{fields: Encode(nil, m)}) == nil && out.flush() == nil {
 		_, _ = io.Copy(io.Discard, conn) // until it hangs up: closing with unread data sends a reset, which may overtake the refusal

@@ -12,9 +12,9 @@ func (s *sender) dialSuccessor(old *connection, successor chan<- *connection) {
 	step := s.n.cfg.Silence / 8
 	for old.ctx.Err() == nil {
 		var next *connection
-		conn, err := s.n.dial(old.ctx, s.route, s.address, s.route.protocol())
+		conn, err := s.n.dial(old.ctx, s.route, s.address, s.route.protocols()...)
 		if err == nil {
-			next = s.open(conn)
+			next, err = s.open(conn)
 		}
 		// The handshake ends here first. The peer needs time to refuse the connection, or to move its replies to it.
 		select {

@@ -3,6 +3,7 @@ package link
 import (
 	"io"
 	"net"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -18,6 +19,9 @@ const smallLimit = 256 << 10
 
 // Only member 1 has the small limit, so member 2 does no more than one of release efa71654.
 func TestRenewalLosesNoMessage(t *testing.T) {
+	all := accepted
+	accepted = slices.DeleteFunc(slices.Clone(all), func(p string) bool { return p == protocolSealed })
+	defer func() { accepted = all }()
 	for _, kind := range []string{"data", "messages", "replies"} {
 		t.Run(kind, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -155,7 +155,7 @@ func (s *sender) sendDirect(p packet) bool {
 // run keeps the route connected.
 func (s *sender) run() {
 	for s.ctx.Err() == nil {
-		conn, err := s.n.dial(s.ctx, s.route, s.address, s.route.protocol())
+		conn, err := s.n.dial(s.ctx, s.route, s.address, s.route.protocols()...)
 		if err != nil {
 			if errors.Is(err, ErrStranger) { // the engine reports a member that is merely silent
 				s.n.cfg.Stranger(s.route.link, s.route.to, s.address, err)
@@ -203,14 +203,20 @@ func (c *connection) close() {
 	_ = below(c.secure).Close()
 }
 
-// open begins to read a connection, and closes it when the sender is stopped.
-func (s *sender) open(conn *tls.Conn) *connection {
+// open begins to read a connection, and closes it if that fails or the sender is stopped.
+func (s *sender) open(conn *tls.Conn) (*connection, error) {
 	c := &connection{secure: conn, worn: make(chan struct{})}
 	c.ctx, c.cancel = context.WithCancel(s.ctx)
 	context.AfterFunc(c.ctx, c.close)
-	out := newRecords(conn)
+	out, err := s.n.coding(conn, false)
+	if err != nil {
+		c.close()
+		return nil, err
+	}
 	c.outlet = newOutlet(out, conn)
-	c.wire.onWorn(s.n.cfg.RenewAfter, func() { close(c.worn) })
+	if conn.ConnectionState().NegotiatedProtocol != protocolSealed { // which changes its keys by itself
+		c.wire.onWorn(s.n.cfg.RenewAfter, func() { close(c.worn) })
+	}
 	if !s.route.data {
 		c.wire.prioritize()
 	}
@@ -223,12 +229,16 @@ func (s *sender) open(conn *tls.Conn) *connection {
 			s.n.take(s.route.link, s.route.to, out)
 		}
 	})
-	return c
+	return c, nil
 }
 
 // serve sends over a connection and its successors until one fails or the sender is stopped, and closes them.
 func (s *sender) serve(conn *tls.Conn) {
-	c := s.open(conn)
+	c, err := s.open(conn)
+	if err != nil {
+		s.drop() // as without a connection
+		return
+	}
 	s.out.Store(c.outlet)
 	defer s.out.Store(nil)
 	for c != nil {

@@ -111,14 +111,15 @@ func TestOversizedMessageCostsNoOther(t *testing.T) {
 		b.open(t)
 		n := a.open(t)
 		time.Sleep(time.Second)
-		message := func(id uint64, data int) *model.Message {
-			return &model.Message{Kind: model.MsgWrite, From: 1, To: 2, ID: id, Data: make([]byte, data)}
+		message := func(id uint64, data, sums int) *model.Message {
+			return &model.Message{Kind: model.MsgWrite, From: 1, To: 2, ID: id, Data: make([]byte, data), Sums: make([]byte, sums)}
 		}
-		n.Send(model.LinkA1, message(1, largest), false)
-		n.Send(model.LinkA1, message(2, 512), false)
+		n.Send(model.LinkA1, message(1, largest, 0), false)
+		n.Send(model.LinkA1, message(2, 512, 0), false)
 		require.EqualValues(t, 2, next(t, b.heard))
-		n.SendData(model.LinkA1, message(3, largestData+1), nil, false)
-		n.SendData(model.LinkA1, message(5, 512), nil, false)
+		n.SendData(model.LinkA1, message(3, largestData+1, 0), nil, false)
+		n.SendData(model.LinkA1, message(4, 512, longestFields), nil, false)
+		n.SendData(model.LinkA1, message(5, 512, 0), nil, false)
 		began := time.Now()
 		require.EqualValues(t, 5, next(t, b.heard))
 		require.Less(t, time.Since(began), a.Silence/8, "it had to dial again")

@@ -3,7 +3,6 @@ package link
 import (
 	"bufio"
 	"crypto/tls"
-	"encoding/binary"
 	"errors"
 	"io"
 	"net"
@@ -25,9 +24,6 @@ type wire struct {
 	source io.Reader     // what fills it; nil: the connection, whose reader sleeps until something comes
 	closed atomic.Pointer[func()]
 
-	readAhead int // the size of the reader, if that is to be more than together
-	unread    int // bytes of the present record
-
 	carried atomic.Int64 // bytes, in both directions
 	limit   int64        // see onWorn; 0: there is none
 	worn    func()
@@ -40,10 +36,6 @@ type wire struct {
 const (
 	// together is how many bytes one call of the kernel is to carry.
 	together = 128 << 10
-	// dataReadAhead is how many one call may fetch from a data connection.
-	dataReadAhead = 256 << 10
-	// recordHeader is the size of what precedes a record of TLS. It ends with the length of the rest (RFC 8446, 5.1).
-	recordHeader = 5
 	// firstBuffer is enough for a connection that carries one question, or only heartbeats.
 	firstBuffer = 4 << 10
 	// whole is up to what size a message leaves in one call all the same. The other end can do nothing with a part, and each would wake it.
@@ -75,23 +67,14 @@ func (w *wire) Close() error {
 	return w.Conn.Close()
 }
 
-// Read never goes beyond the end of a record. TLS would keep the rest, where drained cannot see it.
 func (w *wire) Read(b []byte) (int, error) {
-	switch size := max(together, w.readAhead); {
+	switch {
 	case w.reader == nil:
 		w.reader = bufio.NewReaderSize(filler{w}, firstBuffer)
-	case w.filled && w.reader.Size() < size && w.reader.Buffered() == 0:
-		w.reader = bufio.NewReaderSize(filler{w}, size)
+	case w.filled && w.reader.Size() < together && w.reader.Buffered() == 0:
+		w.reader = bufio.NewReaderSize(filler{w}, together)
 	}
-	if w.unread == 0 {
-		header, err := w.reader.Peek(recordHeader)
-		if err != nil {
-			return 0, err
-		}
-		w.unread = recordHeader + int(binary.BigEndian.Uint16(header[recordHeader-2:]))
-	}
-	n, err := w.reader.Read(b[:min(len(b), w.unread)])
-	w.unread -= n
+	n, err := w.reader.Read(b)
 	w.count(n)
 	w.filled = w.filled || n+w.reader.Buffered() >= firstBuffer
 	return n, err
@@ -128,14 +111,20 @@ func (w *wire) prioritize() {
 
 func (w *wire) Write(b []byte) (int, error) {
 	w.count(len(b))
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.waiting = append(w.waiting, b...); len(w.waiting) >= w.most {
-		if err := w.send(); err != nil {
-			return 0, err
-		}
+	if err := w.add(func(waiting []byte) []byte { return append(waiting, b...) }); err != nil {
+		return 0, err
 	}
 	return len(b), nil
+}
+
+// add writes what more appends to that which waits.
+func (w *wire) add(more func(waiting []byte) []byte) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.waiting = more(w.waiting); len(w.waiting) < w.most {
+		return nil
+	}
+	return w.send()
 }
 
 // gather has what is written wait from now on, up to so many bytes.
