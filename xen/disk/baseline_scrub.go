@@ -80,7 +80,9 @@ func (b *Baseline) SaveScrub(p Place) error {
 		if err != nil {
 			return errors.Join(err, file.Close())
 		}
-		if err := c.sums.blank.Renew(c.closedAs.Opening, log.NewOpening()); err != nil {
+		opening := log.NewOpening()
+		c.sums.changes.renew(c.closedAs.Opening, opening, 0)
+		if err := c.sums.blank.Renew(c.closedAs.Opening, opening); err != nil {
 			return errors.Join(err, log.Close())
 		}
 		return errors.Join(log.Rest(c.blind), log.Close())
@@ -121,7 +123,10 @@ func (b *Baseline) visit(p Place, openDisk func(string) (device.Device, error), 
 			return err
 		}
 	}
-	if c.sums, err = p.openChecksums(head.Size, state.Opening); err != nil {
+	if c.sums, err = p.openChecksums(&head, state.Opening); err != nil {
+		return err
+	}
+	if err := c.completeChanges(&state); err != nil {
 		return err
 	}
 	if err := c.holes.load(p, &head, false); err != nil {

@@ -31,27 +31,29 @@ func belongsTo(digest, sum sums.Sum) bool {
 	return digest != 0 && sum != 0 && digest&digestTag == sum&digestTag
 }
 
-// checksums has the checksums and the digests of a copy.
+// checksums has the checksums and the digests of a copy, and its table of changes.
 type checksums struct {
 	*sums.Sums
 	blank   *sums.BlankMap // that of Sums, or nil
 	digests *sums.Sums
+	changes *changeTable
 	recent  recentSums
 }
 
 // openChecksums is for a copy that stays closed, and whose last opening is given.
-func (p Place) openChecksums(size int64, opening uint64) (*checksums, error) {
-	return p.openChecksumsWith(size, func(device.Device) (*sums.BlankMap, error) { return p.openBlankMap(p.devices().Open, opening) })
+func (p Place) openChecksums(head *intentlog.Head, opening uint64) (*checksums, error) {
+	return p.openChecksumsWith(head, opening, func(device.Device) (*sums.BlankMap, error) { return p.openBlankMap(p.devices().Open, opening) })
 }
 
 // takeChecksums is for a copy that is being opened.
 func (p Place) takeChecksums(head *intentlog.Head, lastOpening uint64) (*checksums, error) {
-	return p.openChecksumsWith(head.Size, func(table device.Device) (*sums.BlankMap, error) {
+	return p.openChecksumsWith(head, lastOpening, func(table device.Device) (*sums.BlankMap, error) {
 		return p.takeBlankMap(table, head, lastOpening), nil
 	})
 }
 
-func (p Place) openChecksumsWith(size int64, blankMapOf func(table device.Device) (*sums.BlankMap, error)) (*checksums, error) {
+func (p Place) openChecksumsWith(head *intentlog.Head, opening uint64, blankMapOf func(table device.Device) (*sums.BlankMap, error)) (*checksums, error) {
+	size := head.Size
 	file, err := p.beside(sumsFile, sums.Bytes(size))
 	if err != nil {
 		return nil, err
@@ -67,7 +69,11 @@ func (p Place) openChecksumsWith(size int64, blankMapOf func(table device.Device
 	if err != nil {
 		return nil, errors.Join(err, file.Close(), digests.Close())
 	}
-	return &checksums{Sums: p.sumsOn(file, blank), blank: blank, digests: p.tableOn(digests)}, nil
+	t := &checksums{Sums: p.sumsOn(file, blank), blank: blank, digests: p.tableOn(digests)}
+	if t.changes, err = p.openChanges(head, opening); err != nil {
+		return nil, errors.Join(err, t.Close())
+	}
+	return t, nil
 }
 
 // tableOn returns the checksums or digests in a file. They have to be closed.
@@ -102,12 +108,20 @@ func (t *checksums) readBoth(s span) (known, digests []sums.Sum, err error) {
 // Cached reports whether a write of the blocks from first to last needs no I/O for its checksums.
 func (t *checksums) Cached(first, last int64) bool {
 	entries := 1 + int(last-first+1) // one before the data, and one for each block
-	return t.Sums.Cached(first, last) && t.digests.Cached(first, last) && t.recent.hasRoom(entries)
+	return t.Sums.Cached(first, last) && t.digests.Cached(first, last) && t.changes.cached(first, last) && t.recent.hasRoom(entries)
 }
 
-func (t *checksums) writeOut() error { return errors.Join(t.Sums.WriteOut(), t.digests.WriteOut()) }
+func (t *checksums) writeOut() error { return t.flush((*sums.Sums).WriteOut) }
 
-func (t *checksums) Sync() error { return t.synced(errors.Join(t.Sums.Sync(), t.digests.Sync())) }
+func (t *checksums) Sync() error { return t.synced(t.flush((*sums.Sums).Sync)) }
+
+// flush leaves the table of changes alone if the others fail. Their extents count as changed then, and the table need not be voided.
+func (t *checksums) flush(how func(*sums.Sums) error) error {
+	if err := errors.Join(how(t.Sums), how(t.digests)); err != nil {
+		return err
+	}
+	return t.changes.flush(how)
+}
 
 func (t *checksums) Compact(first, n int64) error {
 	return t.synced(errors.Join(t.Sums.Compact(first, n), t.digests.Compact(first, n)))
@@ -123,7 +137,7 @@ func (t *checksums) synced(err error) error {
 
 func (t *checksums) Close() error {
 	t.recent.close()
-	return errors.Join(t.Sums.Close(), t.digests.Close())
+	return errors.Join(t.Sums.Close(), t.digests.Close(), t.changes.close())
 }
 
 // storeDigests gives the intact blocks of an extent that was read the digests that they lack. Doubtful ones keep their hints.

@@ -65,5 +65,5 @@ func locate(d device.Device, at, size int64) (device.Device, int64) {
 
 // NewClosed returns a reader for one disk and its checksums, which belong to no copy.
 func NewClosed(data, checksums device.Device) *Closed {
-	return &Closed{data: data, sums: sums.NewSequential(checksums), extent: data.Size(), unreliable: model.NewBitmap(1)}
+	return &Closed{data: data, sums: sums.NewSequential(checksums), extent: data.Size(), unreliable: model.NewBitmap(1), changes: &changeTable{}}
 }

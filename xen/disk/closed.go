@@ -28,6 +28,8 @@ type Closed struct {
 	data   device.Device
 	sums   *sums.Sums
 
+	changes *changeTable
+
 	extent     int64        // bytes
 	unreliable model.Bitmap // extents whose checksums do not count
 	marked     model.Bitmap
@@ -85,7 +87,7 @@ func openClosed(p Place, current bool) (*Closed, error) {
 	if err != nil {
 		return nil, errors.Join(err, table.Close())
 	}
-	c.data, c.sums = join(p.Parts, disks), table
+	c.data, c.sums, c.changes = join(p.Parts, disks), table, c.place.readChanges(&head, state.Opening)
 	return c, nil
 }
 
@@ -174,7 +176,7 @@ func (c *Closed) Unchanged() bool {
 }
 
 // Close closes the disks.
-func (c *Closed) Close() error { return errors.Join(c.data.Close(), c.sums.Close()) }
+func (c *Closed) Close() error { return errors.Join(c.data.Close(), c.sums.Close(), c.changes.close()) }
 
 // PeekBlock is like Copy.PeekBlocks for one block. It returns nil if that is bad or does not exist.
 func (c *Closed) PeekBlock(number int64) ([]byte, error) {

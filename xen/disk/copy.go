@@ -247,6 +247,7 @@ func (c *Copy) writeTaken(at int64, d sums.Data, durable bool) error {
 	since, found := c.flusher.mark(), c.holes.within(s)
 	c.sums.recent.beginChange(s)
 	err = c.put(at/Sector, b, len(found) == 0)
+	c.sums.changes.note(s)
 	if err != nil || slices.Contains(fresh, 0) {
 		c.cleared.Add(1)
 	}
@@ -364,6 +365,7 @@ func (c *Copy) Close() error {
 	if err == nil && failed == nil { // else sums would count of what is not there
 		if err = c.intentLog.Rest(blind); err == nil {
 			removeRecent(c.sums.recent.path)
+			c.sums.changes.rest()
 		}
 		_ = c.SaveScrub() // else some of the scrub is repeated
 	} else {

@@ -55,7 +55,9 @@ func (c *Copy) discardBlocks(at, size int64) error {
 		}
 	}
 	c.sums.recent.beginChange(s)
-	if err := device.Discard(c.data, at, size); err != nil {
+	err := device.Discard(c.data, at, size)
+	c.sums.changes.note(s)
+	if err != nil {
 		return errors.Join(fmt.Errorf("discard on the disk: %w", err), c.clearSums(s.first, size/sums.Block))
 	}
 	if err := c.sums.Write(s.first, make([]sums.Sum, size/sums.Block)); err != nil || len(found) == 0 {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc64"
+	"sync"
 
 	"holdfast/engine/model"
 	"holdfast/xen/disk/sums"
@@ -65,7 +66,10 @@ func (c *Copy) WriteExtent(x uint32, b []byte, unsure bool) error {
 	if err != nil {
 		return err
 	}
-	changed := c.logChange(x)
+	changed, err := c.beginResyncWrite(x)
+	if err != nil {
+		return err
+	}
 	if unsure { // what this copy has is as good as a part of a block
 		for block := range wrong {
 			wrong[block] = hole{}
@@ -77,15 +81,25 @@ func (c *Copy) WriteExtent(x uint32, b []byte, unsure bool) error {
 	if err == nil && !unsure {
 		c.scrub.noteChecksummed(x)
 	}
-	return errors.Join(err, <-changed)
+	return errors.Join(err, changed())
 }
 
-// logChange puts an extent that a resync writes to into the write intent and the change record. The channel tells when that is durable.
-func (c *Copy) logChange(x uint32) <-chan error {
+// logChange puts an extent that a resync writes to into the write intent and the change record. wait returns when that is durable.
+func (c *Copy) logChange(x uint32) (wait func() error) {
 	changed := make(chan error, 1)
 	c.intentLog.Intend(x, x, nil) // its sums are not durable before both copies forget that they differed
 	c.intentLog.Change(x, func(err error) { changed <- err })
-	return changed
+	return func() error { return <-changed }
+}
+
+// beginResyncWrite is logChange before a write. A copy with a table of changes waits for the log at once, because after a power cut
+// only the write intent shows what that table has lost.
+func (c *Copy) beginResyncWrite(x uint32) (wait func() error, err error) {
+	wait = sync.OnceValue(c.logChange(x))
+	if c.sums.changes.table.Load() != nil {
+		err = wait()
+	}
+	return wait, err
 }
 
 // fill writes whole blocks that are bad, or have no checksum.

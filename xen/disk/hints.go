@@ -164,6 +164,12 @@ func (c *Copy) Overrule(doubts []Doubt) (left []Doubt, err error) {
 	s, _, _ := c.span(first.At, int(size))
 	c.busy.take(s)
 	defer c.busy.release(s)
+	for _, d := range doubts { // their extent need not be in the write intent any more
+		c.sums.changes.note(span{d.At / sums.Block, d.At / sums.Block})
+	}
+	if err := c.sums.changes.sync(); err != nil {
+		return nil, err
+	}
 	since := c.flusher.mark()
 	for _, d := range doubts {
 		if !d.OtherMatchesHint() || !c.isUntouched(d.At/sums.Block) {

@@ -77,6 +77,9 @@ func (j *journal) write(p Place, c *Copy, writes []held, s *spill, wanted func()
 	format := journalFormat
 	for i := range writes {
 		w := &writes[i]
+		// Once it is sealed, its extent may leave the write intent before it is on the copy. That syncs the table of changes.
+		blocks, _, _ := c.span(int64(w.sector)*Sector, int(w.discard)*Sector+int(w.data.n))
+		c.sums.changes.note(blocks)
 		length := uint32(w.data.n)
 		if w.discard > 0 {
 			format, length = discardFormat, discardBit|w.discard

@@ -204,6 +204,9 @@ func (c *Copy) begin(p Place) error {
 		return err
 	}
 	void := outdated || p.Beside
+	if err := c.takeChanges(p, &state, opening, void || c.lost); err != nil {
+		return err
+	}
 	c.blind, c.noHints = unreliableExtents(&state), void || state.Opening == 0
 	if void {
 		c.blind.Fill(int(c.head.Extents))
@@ -356,7 +359,9 @@ func Erase(p Place, gen model.Gen) error {
 }
 
 // besideDisks are the files that go when the disks are left, in this order. As long as the last one is there, an interrupted Release can be done again.
-var besideDisks = []string{baselineFile, grownFile, scrubFile, digestsFile, blankFile, sumsFile, journalFile, holesFile, intentLogFile}
+var besideDisks = []string{
+	baselineFile, grownFile, scrubFile, periodsFile, changesFile, digestsFile, blankFile, sumsFile, journalFile, holesFile, intentLogFile,
+}
 
 // Release leaves the guest's disks to whoever wants them, and removes the rest, if the copy was made up to the generation gen. The folder of disks that
 // Holdfast made gets another name, so that no later copy takes its place.

@@ -45,12 +45,13 @@ func (c *Copy) WriteParts(x uint32, parts model.Parts, data []byte) error {
 	if total == 0 || total != len(data) {
 		return fmt.Errorf("the parts of extent %d came with %d bytes of %d", x, len(data), total)
 	}
-	since, changed := c.flusher.mark(), c.logChange(x)
+	since := c.flusher.mark()
+	changed, err := c.beginResyncWrite(x)
 	for i := 0; i < len(list) && err == nil; i++ {
 		err, data = c.writeOrDiscard(list[i].sector, data[:list[i].size], false), data[list[i].size:]
 	}
 	if start, size := c.extent(x); err == nil {
 		err = c.syncRange(since, int64(start)*Sector, int64(size))
 	}
-	return errors.Join(err, <-changed)
+	return errors.Join(err, changed())
 }

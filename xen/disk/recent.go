@@ -54,6 +54,9 @@ type recentEntry struct {
 	sum, digest sums.Sum
 }
 
+// noBlocks is in the entry that ends a period of the table of changes. That has the period in place of a checksum.
+var noBlocks = span{0, -1}
+
 // ringFile is a mapped file with a ring.
 type ringFile struct {
 	memory []byte // nil: none is mapped
@@ -202,11 +205,13 @@ func (r *ringFile) storeEntries(p Place, head *intentlog.Head, opening uint64, v
 			return err
 		}
 	}
-	if c.sums, err = p.openChecksums(head.Size, opening); err != nil {
+	if c.sums, err = p.openChecksums(head, opening); err != nil {
 		return err
 	}
 	added, size := r.header.added.Load(), uint64(len(r.ring))
-	for i := added - min(added, size-1); i < added; i++ {
+	oldest := added - min(added, size-1)
+	r.storeChanges(c.sums.changes, oldest, added)
+	for i := oldest; i < added; i++ {
 		e := r.ring[i%size]
 		n := int(e.blocks.last - e.blocks.first + 1)
 		if err := c.sums.writeBoth(e.blocks.first, slices.Repeat([]sums.Sum{e.sum}, n), slices.Repeat([]sums.Sum{e.digest}, n)); err != nil {
@@ -219,9 +224,23 @@ func (r *ringFile) storeEntries(p Place, head *intentlog.Head, opening uint64, v
 	if err := errors.Join(c.restoreHoleSums(), c.sums.Sync()); err != nil {
 		return err
 	}
+	c.sums.changes.rest()
 	c.scrub.load(p, head, voided, false)
 	_ = c.SaveScrub() // or its next round fills them
 	return nil
+}
+
+// storeChanges notes the changes of data among some entries. Each has begun with an entry without a checksum, which a scrub's do have.
+func (r *ringFile) storeChanges(table *changeTable, oldest, end uint64) {
+	period := table.period.Load()
+	for i := end; i > oldest; i-- {
+		switch e := r.ring[(i-1)%uint64(len(r.ring))]; {
+		case e.blocks == noBlocks:
+			period = uint32(e.sum)
+		case e.sum == 0 && e.digest == 0:
+			table.noteIn(period, e.blocks)
+		}
+	}
 }
 
 // update calls change with the mutex held, if there is a ring.
@@ -284,6 +303,17 @@ func (r *recentSums) beginChange(blocks span) {
 	r.update(func() {
 		r.writing = append(r.writing, blocks)
 		r.put(recentEntry{blocks: blocks})
+	})
+}
+
+// endPeriod keeps the changes that have ended so far from counting for a later period after a crash.
+func (r *recentSums) endPeriod(period uint32) {
+	r.makeRoom()
+	r.update(func() {
+		r.put(recentEntry{blocks: noBlocks, sum: sums.Sum(period)})
+		for _, blocks := range r.writing {
+			r.put(recentEntry{blocks: blocks})
+		}
 	})
 }
 

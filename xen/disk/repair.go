@@ -173,6 +173,7 @@ func (c *Copy) unlist(number int64, sum sums.Sum, data []byte) error {
 	if err := c.see(span{number, number}); err != nil {
 		return err
 	}
+	c.sums.changes.note(span{number, number}) // a backup may lack the block
 	if err := c.sums.writeBoth(number, []sums.Sum{sum}, []sums.Sum{digestOf(sum, data)}); err != nil {
 		return err
 	}

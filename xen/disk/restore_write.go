@@ -25,6 +25,9 @@ func (p Place) writeBackup(ctx context.Context, path string, progress func(done,
 		return err
 	}
 	defer stage.Close() // it was only read
+	if err := p.voidChanges(); err != nil {
+		return err
+	}
 	var c Copy
 	if err := c.openData(p); err != nil {
 		return err

@@ -91,6 +91,7 @@ func (c *Copy) adopt(s span, wrong map[int64]hole) error {
 	if err := c.see(s); err != nil {
 		return err
 	}
+	defer c.sums.changes.note(s) // the blocks that become bad have missed a write
 	found := map[int64]hole{}
 	for block, one := range wrong {
 		mine, err := c.readOrZero(block)

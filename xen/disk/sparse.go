@@ -104,7 +104,7 @@ func (c *Copy) ZeroExtent(x uint32, unsure bool) error {
 		return c.WriteExtent(x, make([]byte, n), unsure)
 	}
 	c.touch(s)
-	return <-c.logChange(x) // a recovery copy may have data there that this copy has never had
+	return c.logChange(x)() // a recovery copy may have data there that this copy has never had
 }
 
 func blankSums(s span) []sums.Sum {

@@ -19,7 +19,7 @@ const diskFileNames = `data(-[[:alnum:]]+(\.\d+)?)?`
 var (
 	// metadataName matches the files that xen/FORMATS.md lists, and the temporary names under which files are created.
 	metadataName = regexp.MustCompile(`^(\.new-)?(record|definition\.json|marks|marks\.larger|sums(\.blank)?|digests|holes|scrub|epoch|baseline|` +
-		`recovery(-\d+|-preimages)?|restore-[[:alnum:]]+\.(staged|begun|sums)|restore\.(writing|done|sums)|` + diskFileNames + `\.new)(\.new)?$`)
+		`changes(\.periods)?|recovery(-\d+|-preimages)?|restore-[[:alnum:]]+\.(staged|begun|sums)|restore\.(writing|done|sums)|` + diskFileNames + `\.new)(\.new)?$`)
 	diskFileName = regexp.MustCompile(`^` + diskFileNames + `$`)
 )
 

@@ -256,6 +256,27 @@ func (s *Sums) Write(first int64, sums []Sum) error {
 	})
 }
 
+// Raise is for a table of counters. It sets those from first to last to a value, unless they are higher.
+func (s *Sums) Raise(first, last int64, value Sum) error {
+	for number := first / pageSums; number <= last/pageSums; number++ {
+		begin, end := max(first-number*pageSums, 0), min(last+1-number*pageSums, pageSums)
+		if err := s.withPage(number, func(p *page) error {
+			if err := s.load(p, false); err != nil {
+				return err
+			}
+			for i := begin; i < end; i++ {
+				if p.sums[i] < value {
+					p.sums[i], p.dirty = value, true
+				}
+			}
+			return nil
+		}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // errClosed is returned after Close.
 var errClosed = fmt.Errorf("use the block checksums: %w", fs.ErrClosed)
 

@@ -2,7 +2,7 @@
 // on which a leftover copy may be deleted, takes devices out of a VM's definition when the copy has left them, and repeats a growth
 // that an override has made void. It also tells other members what a copy here holds, under which name its device is, and which disks
 // here belong to no VM, and it dismisses a leaving host when its data is no longer needed. After an override, it finds the writes that
-// only one home of a VM has, and after a fail-over those that only a former home has.
+// only one home of a VM has, and after a fail-over those that only a former home has. For an incremental backup, it marks both copies.
 //
 // Package volume says what each copy needs, and every step can be repeated.
 package copies
@@ -56,6 +56,8 @@ func New(cfg Config) *Keeper {
 	cluster.Handle(cfg.Cluster, methodBlocks, k.answerBlocks)
 	cluster.Handle(cfg.Cluster, methodRecord, k.answerRecord)
 	cluster.Handle(cfg.Cluster, methodRegrow, k.answerRegrow)
+	cluster.Handle(cfg.Cluster, methodBeginMark, k.answerBeginMark)
+	cluster.Handle(cfg.Cluster, methodConfirmMark, k.answerConfirmMark)
 	return k
 }
 

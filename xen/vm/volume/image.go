@@ -31,6 +31,8 @@ type Image struct {
 	parts   []layout.Part
 	view    *view.View
 	tracker *Tracker
+
+	layoutHash uint64
 }
 
 // copyReader makes a copy an io.ReaderAt for whole sectors.
@@ -71,7 +73,7 @@ func (v *Volume) TakeImage(ctx context.Context, spillLimit int64, atInstant func
 		return nil, err
 	}
 	defer v.node.Post(func() { v.offline.backups-- })
-	image := &Image{backgroundReader: backgroundReader{v: v, open: open}, parts: g.parts}
+	image := &Image{backgroundReader: backgroundReader{v: v, open: open}, parts: g.parts, layoutHash: g.layoutHash()}
 	cfg := view.Config{Size: g.head.Size, Folder: v.store.Folder(), Limit: spillLimit, Reserve: spillReserve, Timeout: v.imageDelay() / 2}
 	var err error
 	switch {

@@ -129,6 +129,12 @@ func (m *Commands) committedImage(
 	return image, manifest, nil
 }
 
+// beginMarks must precede committedImage. finish is called after the image has been read, and returns the marks that the backup may
+// store. Neither may be called in the loop.
+func (m *Commands) beginMarks(ctx context.Context, vm model.VMID) (finish func() []string) {
+	return m.cfg.Copies.BeginMarks(ctx, vm)
+}
+
 // withPresentClock returns the configuration for a copy of a VM, whose clock begins as the VM's stands now.
 func (m *Commands) withPresentClock(vm, config string) string {
 	id := m.node.FindVM(vm)
