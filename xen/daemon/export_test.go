@@ -10,6 +10,7 @@ import (
 	"holdfast/xen/member"
 	"holdfast/xen/member/link"
 	"holdfast/xen/pool/cluster"
+	"holdfast/xen/vm/volume"
 )
 
 // Handles reports whether a kind of effect has a handler.
@@ -81,4 +82,20 @@ func (d *Daemon) AppendConfig(name, lines string) error {
 		definition.Config += lines
 		return n.Write(model.DocumentKey{VM: id, Number: node.DocumentDefinition}, definition), nil
 	})
+}
+
+// BeginMarks is that of the copies.Keeper.
+func (d *Daemon) BeginMarks(ctx context.Context, name string) (finish func() []string) {
+	var id model.VMID
+	_ = d.node.Do(func() { id = d.node.FindVM(name) }) // or there are no marks
+	return d.copies.BeginMarks(ctx, id)
+}
+
+// TakeImage returns an image of this member's copy of a VM, without the checks of a backup.
+func (d *Daemon) TakeImage(ctx context.Context, name string) (*volume.Image, error) {
+	var disks *volume.Volume
+	if err := d.node.Do(func() { disks = d.guests.Get(d.node.FindVM(name)).Volume() }); err != nil {
+		return nil, err
+	}
+	return disks.TakeImage(ctx, 0, func() error { return nil })
 }

@@ -87,7 +87,7 @@ func writtenPieces(t require.TestingT, since *ChangesSince) (pieces []int64) {
 // backedUp is the model of a backup.
 type backedUp struct {
 	mark    Mark
-	data    []byte
+	data    [trackedPieces][]byte
 	blind   model.Bitmap   // at the mark
 	excused map[int64]bool // the pieces that may be reported
 }
@@ -103,11 +103,16 @@ func TestChangesAreTracked(t *testing.T) {
 		m := newTrackedMachine(t, folder, rapid.Uint64().Draw(t, "seed"), extent)
 		defer func() { m.shelf.PowerOff(); _ = m.copy.Abandon() }()
 		var backups []backedUp
-		content := func() []byte {
-			data := make([]byte, trackedSize)
-			_, err := m.copy.data.ReadAt(data, 0)
-			require.NoError(t, err)
-			return data
+		content := func() (pieces [trackedPieces][]byte) { // only the ends of a piece are written to
+			for n := range pieces {
+				const end = 3 * sums.Block
+				p, data := pieceAt(int64(n)), make([]byte, 2*end)
+				_, first := m.copy.data.ReadAt(data[:end], p.At)
+				_, last := m.copy.data.ReadAt(data[end:], p.At+p.Size-end)
+				require.NoError(t, errors.Join(first, last))
+				pieces[n] = data
+			}
+			return pieces
 		}
 		backUp := func(mark Mark) {
 			backups = append(backups[max(0, len(backups)-2):], backedUp{mark, content(), m.copy.blind.Clone(), map[int64]bool{}})
@@ -191,12 +196,10 @@ func TestChangesAreTracked(t *testing.T) {
 				for _, b := range backups {
 					reported := writtenPieces(t, m.copy.ChangesSince([]Mark{b.mark}))
 					for n := range int64(trackedPieces) {
-						p := pieceAt(n)
-						differs := !bytes.Equal(b.data[p.At:][:p.Size], now[p.At:][:p.Size])
 						if slices.Contains(reported, n) {
 							require.True(t, b.excused[n], "piece %d is reported without a reason", n)
 						} else {
-							require.False(t, differs, "the change to piece %d is missed", n)
+							require.True(t, bytes.Equal(b.data[n], now[n]), "the change to piece %d is missed", n)
 						}
 					}
 				}
