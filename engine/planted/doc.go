@@ -159,6 +159,8 @@ const (
 	DaemonIgnoresLateWrites
 	// TicketsKept takes a VM over without withdrawing the tickets with which this host's kernel answers barriers.
 	TicketsKept
+	// DaemonForgetsChange tells an incremental backup that the first piece which has changed since the last one has not.
+	DaemonForgetsChange
 	numBugs
 )
 
@@ -178,7 +180,8 @@ func InDaemon() []Bug {
 	// Released constants keep their values, so the list continues after the bugs of OnXen.
 	bugs := append(span(firstInDaemon, XenLosesAVX), span(DaemonSkipsIdentityCheck, OutputLeaseIgnored)...)
 	bugs = append(bugs, span(OutputLeaseKept+1, ResyncForgetsBlock)...)
-	return append(bugs, span(ResyncForgetsBlock+1, TicketsKept)...)
+	bugs = append(bugs, span(ResyncForgetsBlock+1, TicketsKept)...)
+	return append(bugs, DaemonForgetsChange)
 }
 
 // OnXen lists every bug that shows only with a real guest. "holdfast qualify" must find them.

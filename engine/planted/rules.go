@@ -95,6 +95,8 @@ var about = [numBugs]struct {
 	DaemonIgnoresProgress:   {"daemon-ignores-progress", []string{"R11"}, Resync},
 	DaemonIgnoresLateWrites: {"daemon-ignores-late-writes", []string{"R11"}, Resync},
 
+	DaemonForgetsChange: {"daemon-forgets-change", []string{"R11"}, Resync},
+
 	XenLosesAVX:  {"xen-loses-avx", []string{"R13"}, Epochs},
 	XenSkipsPage: {"xen-skips-page", []string{"R13"}, Epochs},
 }

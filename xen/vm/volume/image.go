@@ -32,7 +32,8 @@ type Image struct {
 	view    *view.View
 	tracker *Tracker
 
-	layoutHash uint64
+	layoutHash   uint64
+	forgotChange bool // see planted.DaemonForgetsChange
 }
 
 // copyReader makes a copy an io.ReaderAt for whole sectors.

@@ -10,6 +10,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"holdfast/engine/model"
+	"holdfast/engine/planted"
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/intentlog"
 	"holdfast/xen/disk/layout"
@@ -165,6 +166,9 @@ func (i *Image) Unchanged(marks []string, index int, offset int64, fingerprints 
 	compare := func(changes *disk.ChangesSince) {
 		for n := 0; changes != nil && n < len(pieces); n++ {
 			unchanged[n] = changes.Unchanged(pieces[n], fingerprints[n])
+			if !unchanged[n] && !i.forgotChange && planted.On(planted.DaemonForgetsChange) {
+				unchanged[n], i.forgotChange = true, true
+			}
 		}
 	}
 	var err error
