@@ -173,6 +173,13 @@ func testWhoMayChangeASchedule(t *testing.T) {
 	require.Contains(t, set(browser, "db", "backup-every", "1h"), notHere)
 	require.Contains(t, set(browser, "db", "backup-keep", "30"), done)
 	require.Contains(t, set(api.Caller{Principal: admin}, "db", "backup-keep", "2"), "are deleted once the next one is stored")
+
+	require.Contains(t, set(operator, "clinic", "backup-keep-monthly", "12"), denied)
+	require.Contains(t, set(browser, "clinic", "backup-keep-monthly", "12"), done)
+	require.Contains(t, set(browser, "clinic", "backup-keep-monthly", "11"), notHere)
+	require.Contains(t, set(browser, "db", "backup-keep-monthly", "0"), notHere)
+	require.Contains(t, set(browser, "db", "group", "none"), notHere)
+	require.Contains(t, succeeds(t, g.W, "policies"), "backup-keep = 2\n")
 }
 
 func TestBackupThroughAnotherMember(t *testing.T) {

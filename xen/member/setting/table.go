@@ -67,8 +67,11 @@ var Table = []Setting{
 		Help: "The destination of scheduled backups. The command backups lists them, and destination add defines one."},
 	{Name: "backup-every", Scope: Group | VM, Type: interval, Default: "24h", Help: "The time between backups. Weeks begin on Sunday."},
 	{Name: "backup-at", Scope: Group | VM, Type: timeOfDay, Default: "02:00", Help: "When a day's first backup is made, in the pool's time-zone."},
-	{Name: "backup-keep", Scope: Group | VM, Type: count, Default: "7",
+	{Name: "backup-keep", Scope: Group | VM, Type: count(1, 1000), Default: "7",
 		Help: "How many backups are kept. An extra one, as after a change of backup-to, does not make a regular one expire sooner."},
+	{Name: "backup-keep-daily", Scope: Group | VM, Type: count(0, 1000), Default: "0", Help: "For how many days the last backup is kept too."},
+	{Name: "backup-keep-weekly", Scope: Group | VM, Type: count(0, 1000), Default: "0", Help: "For how many weeks the last backup is kept too."},
+	{Name: "backup-keep-monthly", Scope: Group | VM, Type: count(0, 1000), Default: "0", Help: "For how many months the last backup is kept too."},
 	{Name: "snapshot-expiry", Scope: Group | VM, Type: duration("10s", "3650d").orOff(), Default: "off",
 		Help: "How long a new snapshot is kept before it is deleted automatically. A change does not affect existing snapshots, " +
 			"and only an admin may shorten it."},

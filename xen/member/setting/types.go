@@ -85,6 +85,13 @@ func duration(least, most string) Type {
 	}).respelled(units.WithoutDays)
 }
 
+func count(least, most int) Type {
+	return Type{Range: fmt.Sprintf("a number from %d to %d", least, most), parse: func(s string) (string, bool) {
+		n, err := strconv.Atoi(s)
+		return strconv.Itoa(n), err == nil && least <= n && n <= most
+	}}
+}
+
 // milliseconds is the type of a time with a Field. The word zero, if there is one, means the same as no value.
 func milliseconds(least, most uint32, zero string) Type {
 	t := Type{Range: fmt.Sprintf("from %d to %d ms", least, most), zero: zero, parse: func(s string) (string, bool) {
@@ -176,10 +183,6 @@ var (
 		stored, valid := seconds(s, 10*time.Second, 30*day)
 		return stored, valid && (d < day || d%day == 0)
 	}}.respelled(respellInterval)
-	count = Type{Range: "a number from 1 to 1000", parse: func(s string) (string, bool) {
-		n, err := strconv.Atoi(s)
-		return strconv.Itoa(n), err == nil && 1 <= n && n <= 1000
-	}}
 	percent = Type{Range: "a percentage from 0% to 100%", parse: func(s string) (string, bool) {
 		n, err := strconv.Atoi(strings.TrimSuffix(s, "%"))
 		return strconv.Itoa(n) + "%", err == nil && 0 <= n && n <= 100

@@ -142,6 +142,24 @@ func TestLateBackupAfterOneOutOfTurn(t *testing.T) {
 	assert.NoError(t, program{forget: `[ "$HOLDFAST_KEEP_HOURS" = 36 ]`}.prune(t.Context(), nightly, monday))
 }
 
+func TestRetentionByPeriod(t *testing.T) {
+	f, monthly := folder(t.TempDir()), nightly
+	monthly.Monthly = 2
+	for i := range 8 {
+		instant := monday.Add(time.Duration(i) * day)
+		require.NoError(t, put(t.Context(), f, monthly, archiveOf(t, "db", instant), instant))
+		require.NoError(t, f.prune(t.Context(), monthly, instant))
+	}
+	assert.Equal(t, []string{
+		"db-20261231T020001Z-abcdefghij.tar", "db-20270103T020001Z-abcdefghij.tar", "db-20270104T020001Z-abcdefghij.tar",
+	}, f.names(t))
+
+	const check = `[ "$HOLDFAST_KEEP_DAILY $HOLDFAST_KEEP_WEEKLY $HOLDFAST_KEEP_MONTHLY" = "0 0 2" ]`
+	assert.NoError(t, program{forget: check}.prune(t.Context(), monthly, monday))
+	assert.ErrorContains(t, program{forget: "rm " + string(f) + "/*.tar"}.prune(t.Context(), monthly, monday), "does not mention HOLDFAST_KEEP_MONTHLY")
+	assert.Len(t, f.names(t), 3)
+}
+
 func TestFolderIsNeitherCreatedNorFilled(t *testing.T) {
 	f := folder(t.TempDir())
 	assert.ErrorIs(t, put(t.Context(), f+"/unmounted", nightly, nil, monday), os.ErrNotExist)

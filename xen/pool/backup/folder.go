@@ -165,20 +165,26 @@ func (f folder) prune(ctx context.Context, s series, newest time.Time) error {
 	if err != nil {
 		return err
 	}
-	var failures []error
-	kept := 0
-	for _, e := range slices.Backward(entries) {
-		instant, own := s.instantOf(dir, e)
-		switch {
-		case ctx.Err() != nil:
+	var names []string
+	var instants []time.Time
+	for _, e := range entries {
+		if ctx.Err() != nil {
 			return context.Cause(ctx)
-		case !own || instant.After(newest):
-		case kept == 0 && !instant.Equal(newest):
-			return fmt.Errorf("%s cannot be read back from %s", s.fileName(newest), string(f))
-		case kept < s.Keep || s.Retains(instant, newest):
-			kept++
-		default:
-			failures = append(failures, dir.Remove(e.Name()))
+		}
+		if instant, own := s.instantOf(dir, e); own {
+			names, instants = append(names, e.Name()), append(instants, instant)
+		}
+	}
+	if !slices.ContainsFunc(instants, newest.Equal) {
+		return fmt.Errorf("%s cannot be read back from %s", s.fileName(newest), string(f))
+	}
+	var failures []error
+	for i, expired := range s.Expired(instants, newest) {
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		if expired {
+			failures = append(failures, dir.Remove(names[i]))
 		}
 	}
 	return errors.Join(failures...)

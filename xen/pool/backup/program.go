@@ -8,6 +8,7 @@ import (
 	"math"
 	"os"
 	"regexp"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -43,6 +44,15 @@ func (p program) prune(ctx context.Context, s series, _ time.Time) error {
 	cmd, output := s.command(ctx, "", p.forget)
 	// Without the half interval, a backup that began late would put the oldest regular one out of range.
 	cmd.Env = append(cmd.Env, fmt.Sprintf("HOLDFAST_KEEP_HOURS=%.0f", math.Round(s.History().Hours()+s.Every.Hours()/2)))
+	for _, period := range []struct {
+		variable string
+		count    int
+	}{{"HOLDFAST_KEEP_DAILY", s.Daily}, {"HOLDFAST_KEEP_WEEKLY", s.Weekly}, {"HOLDFAST_KEEP_MONTHLY", s.Monthly}} {
+		if period.count > 0 && !strings.Contains(p.forget, period.variable) {
+			return fmt.Errorf("its prune script does not mention %s, and would delete backups that the schedule keeps", period.variable)
+		}
+		cmd.Env = append(cmd.Env, fmt.Sprintf("%s=%d", period.variable, period.count))
+	}
 	return outcome(ctx, cmd.Run(), output)
 }
 

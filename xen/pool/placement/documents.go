@@ -12,15 +12,10 @@ import (
 	"holdfast/xen/pool/policyfile"
 )
 
-// format is the version of both documents. It rises only with a change that an earlier release would get wrong by ignoring it.
+// format is the version of a host's document. It rises only with a change that an earlier release would get wrong by ignoring it.
 const format = 1
 
 var policiesKey = model.DocumentKey{Number: node.DocumentPolicies}
-
-type policiesDocument struct {
-	Format int `json:"format"`
-	policyfile.Policies
-}
 
 // hostDocument is what a host publishes about itself.
 type hostDocument struct {
@@ -35,28 +30,30 @@ func hostKey(id model.NodeID) model.DocumentKey {
 
 // decodedPolicies saves decoding the document for each VM of a status.
 type decodedPolicies struct {
-	data string
-	policiesDocument
+	data     string
+	format   int
+	policies policyfile.Policies
 }
 
 // Policies returns those in the pool's log. The caller must not change them.
 func (c *Controller) Policies() *policyfile.Policies {
 	if data := c.node.Pool().Document(policiesKey).Data; data != c.decoded.data {
-		c.decoded = decodedPolicies{data: data}
-		c.node.Read(policiesKey, &c.decoded.policiesDocument)
+		var d policyfile.Document
+		c.node.Read(policiesKey, &d)
+		c.decoded = decodedPolicies{data, d.Format, *d.Decode()}
 	}
-	return new(c.decoded.Policies)
+	return new(c.decoded.policies)
 }
 
 // tooNew reports whether a later release has stored policies that this one must not act on.
 func (c *Controller) tooNew() bool {
 	c.Policies()
-	return c.decoded.Format > format
+	return c.decoded.format > policyfile.NewestFormat
 }
 
 // Store returns the command that replaces the policies, or why the log cannot hold them.
 func (c *Controller) Store(p *policyfile.Policies) (model.Command, error) {
-	command := c.node.Write(policiesKey, policiesDocument{format, *p})
+	command := c.node.Write(policiesKey, p.Document())
 	if c.tooNew() {
 		return command, fmt.Errorf("a later release has written the pool's policies: upgrade %s first", c.node.SelfName())
 	}
@@ -65,7 +62,7 @@ func (c *Controller) Store(p *policyfile.Policies) (model.Command, error) {
 
 // CheckSize returns why the log or the engine could not hold some policies, or nil. It may be called from any goroutine.
 func CheckSize(p *policyfile.Policies) error {
-	if size := len(node.Create(policiesKey, policiesDocument{format, *p}).Data); size > model.MaxDocument {
+	if size := len(node.Create(policiesKey, p.Document()).Data); size > model.MaxDocument {
 		return fmt.Errorf("the policies take %d bytes, and the pool stores at most %d: set on groups what many VMs have in common",
 			size, model.MaxDocument)
 	}

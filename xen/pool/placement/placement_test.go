@@ -12,10 +12,11 @@ import (
 	"holdfast/engine/model"
 	"holdfast/engine/policy"
 	"holdfast/xen/pool/cluster"
+	"holdfast/xen/pool/policyfile"
 )
 
 func TestStoredDocumentsOpen(t *testing.T) {
-	var policies policiesDocument
+	var policies policyfile.Document
 	require.NoError(t, json.Unmarshal([]byte(`{"format":1,"hosts":{"a":{"memory":"60GiB","site":"north"}},`+
 		`"groups":{"clinic":{"apart":"copies","level":"ft"}},"vms":{"db":{"group":"clinic","start-order":"1"}},`+
 		`"apart":[{"vms":["dns1","dns2"],"copies":true}]}`), &policies))

@@ -34,7 +34,7 @@ func (p *Policies) formatTable(kind Kind, name string, members map[string][]stri
 	for _, key := range keysOf(kind) {
 		switch value := p.Of(kind, name)[key]; {
 		case value == "" || key == keyGroup: // the group lists its VMs
-		case key == keyStartOrder || key == keyBackupKeep:
+		case key == keyStartOrder || strings.Contains(key, "-keep"):
 			body += fmt.Sprintf("%s = %s\n", key, value)
 		default:
 			body += fmt.Sprintf("%s = %s\n", key, quote(value))

@@ -18,6 +18,10 @@ const (
 	keyBackupAt    = "backup-at"
 	keyBackupKeep  = "backup-keep"
 
+	keyBackupDaily   = "backup-keep-daily"
+	keyBackupWeekly  = "backup-keep-weekly"
+	keyBackupMonthly = "backup-keep-monthly"
+
 	day = 24 * time.Hour
 )
 
@@ -27,6 +31,9 @@ type Schedule struct {
 	Every time.Duration // less than a day, or whole days
 	At    string        // a time of day, as 02:00
 	Keep  int           // at least 1
+
+	// The last backup of so many days, weeks and months is kept too.
+	Daily, Weekly, Monthly int
 }
 
 // Schedule returns that of a VM: its own settings, else those of its group, else the defaults.
@@ -43,7 +50,7 @@ func (p *Policies) HasBackupChoice(vm string) bool { return p.setsForVM(vm, keyB
 
 // HasHalfSchedule reports whether the policies say when to back up a VM or what to keep, but neither where to nor that it is off.
 func (p *Policies) HasHalfSchedule(vm string) bool {
-	return p.setsForVM(vm, keyBackupEvery, keyBackupAt, keyBackupKeep) && !p.HasBackupChoice(vm)
+	return p.setsForVM(vm, keyBackupEvery, keyBackupAt, keyBackupKeep, keyBackupDaily, keyBackupWeekly, keyBackupMonthly) && !p.HasBackupChoice(vm)
 }
 
 // UsesDestination reports whether a VM or group has a name as its backup-to.
@@ -82,28 +89,14 @@ func scheduleOf(own, group Settings) Schedule {
 	if s.To == "off" {
 		s.To = ""
 	}
-	if s.Keep, _ = strconv.Atoi(get(keyBackupKeep)); s.Keep < 1 { // a value of a later release must delete nothing
-		s.Keep = math.MaxInt16
-	}
-	return s
-}
-
-// History returns how far back the backups reach that are kept. Extra backups must not shorten that.
-func (s Schedule) History() time.Duration {
-	return time.Duration(min(int64(s.Keep-1), math.MaxInt64/int64(s.Every))) * s.Every
-}
-
-// Retains reports whether a backup of some instant is within the history, now that there is a newer one. It counts the times of the
-// schedule between the two, in the zone of newest, because backups begin late and days differ in length.
-func (s Schedule) Retains(instant, newest time.Time) bool {
-	next := instant.In(newest.Location())
-	for range s.Keep {
-		next = s.After(next)
-		if next.After(newest) {
-			return true
+	count := func(key string, least int) int {
+		if n, err := strconv.Atoi(get(key)); err == nil && n >= least {
+			return n
 		}
+		return math.MaxInt16 // a value of a later release must delete nothing
 	}
-	return newest.Sub(instant) <= s.History()
+	s.Keep, s.Daily, s.Weekly, s.Monthly = count(keyBackupKeep, 1), count(keyBackupDaily, 0), count(keyBackupWeekly, 0), count(keyBackupMonthly, 0)
+	return s
 }
 
 // After returns the first time of the schedule after t, in the zone of t. A day's backups begin At, whatever the day's length. Longer

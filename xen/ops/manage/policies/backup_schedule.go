@@ -128,7 +128,7 @@ func (m *Commands) admitSchedules(via api.Via, p *runner.Plan, after *policyfile
 		if c.vm == 0 {
 			continue
 		}
-		if shorter := c.after.Keep < c.before.Keep || c.after.History() < c.before.History(); shorter && backup.Read(m.node, c.vm).Last.To != "" {
+		if c.after.KeepsLessThan(c.before) && backup.Read(m.node, c.vm).Last.To != "" {
 			if name := m.node.VMName(c.vm); via == api.ViaBrowser { // a browser cannot lose data
 				return runner.Refuse(model.CodeInvalid, "That would delete backups of "+name+", which the console may not do. Use the command line.", p.Command)
 			}

@@ -33,6 +33,9 @@ const presentation = {
   "remote.session": { label: "A session lasts" },
   second: { label: "Site of the second copy" },
   "backup-keep": { label: "Backups to keep" },
+  "backup-keep-daily": { label: "Daily backups to keep" },
+  "backup-keep-weekly": { label: "Weekly backups to keep" },
+  "backup-keep-monthly": { label: "Monthly backups to keep" },
 };
 
 /**
