@@ -293,6 +293,12 @@ func (p *parts) openManagement(cfg *Config) {
 		Write: func(ctx context.Context, vm string, to io.Writer, progress func(uint32)) (time.Time, error) {
 			return p.manager.WriteBackup(ctx, vm, to, progress)
 		},
+		ImageUse: func(id model.VMID) (taken, read time.Time) {
+			if vm := p.guests.Find(id); vm != nil && vm.Volume() != nil {
+				return vm.Volume().ImageUse()
+			}
+			return taken, read
+		},
 	})
 	p.status = status.New(status.Config{
 		Node: p.node, Events: p.events, Metrics: p.metrics, Guests: p.guests, Cluster: p.cluster, Shared: p.shared, Health: p.health,

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"holdfast/xen/base/names"
 	"holdfast/xen/member/setting"
 )
 
@@ -44,7 +45,7 @@ func (c *Config) AllowedBackupRoots() []string {
 
 // CheckDestinationName returns why the setting backup-to could not name a destination, or nil.
 func CheckDestinationName(name string) error {
-	if stored, err := setting.Find(setting.VM, "backup-to").Parse(name); err != nil || stored == "" || name == "off" {
+	if names.Check(name) != nil || name == setting.Reset || name == "off" {
 		return errors.New("a name has up to 63 letters, digits, dots, hyphens and underscores, and is not off or default")
 	}
 	return nil

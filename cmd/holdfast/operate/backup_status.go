@@ -1,10 +1,12 @@
 package operate
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
 
+	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/base/units"
 )
@@ -44,29 +46,44 @@ func briefly(d time.Duration) string {
 	return strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(d.String())
 }
 
-// printBackups prints a VM's backup schedule and its last backup, if it has them.
+// printBackups prints a VM's backup schedule and its last backup in each destination, if it has them.
 func (a *asking) printBackups(v *v1.VM) {
-	b := v.Backups
-	if b == nil {
+	if v.Backups == nil {
 		return
 	}
-	to, schedule, keep, last, next := "off", "-", "-", "none", "-"
-	if b.To != "" {
-		to, keep, next = b.To, fmt.Sprint(b.Keep), "now"
-		schedule = fmt.Sprintf("every %s from %s", briefly(time.Duration(b.EverySeconds)*time.Second), b.At)
+	rows := [][]string{{"BACKUP TO", "SCHEDULE", "KEEP", "LAST", "NEXT", "VERIFIED"}}
+	for _, b := range api.EachDestination(v.Backups) {
+		last, verified := "none", "never"
+		if l := b.Last; l != nil {
+			last = fmt.Sprintf("%s, %s, in %s on %s", units.Time(l.Time.AsTime()), units.Size(l.Bytes), l.To, l.Host)
+		}
+		if b.Verified != nil {
+			verified = units.Time(b.Verified.AsTime())
+		}
+		schedule, keep, next := scheduleCells(b)
+		rows = append(rows, []string{cmp.Or(b.To, "off"), schedule, keep, last, next, verified})
 	}
-	if b.Next != nil {
-		next = units.Time(b.Next.AsTime())
+	a.table(rows)
+	for _, b := range api.EachDestination(v.Backups) {
+		if b.Failure != "" {
+			fmt.Fprintf(a.Out, "\nIts backup cannot be stored in %s.\n", b.Failure)
+		}
 	}
-	if l := b.Last; l != nil {
-		last = fmt.Sprintf("%s, %s, in %s on %s", units.Time(l.Time.AsTime()), units.Size(l.Bytes), l.To, l.Host)
+}
+
+func scheduleCells(b *v1.Backups) (schedule, keep, next string) {
+	if b.EverySeconds == 0 {
+		return "-", "-", "-"
 	}
-	verified := "never"
-	if b.Verified != nil {
-		verified = units.Time(b.Verified.AsTime())
+	schedule = fmt.Sprintf("every %s from %s", briefly(time.Duration(b.EverySeconds)*time.Second), b.At)
+	keep = fmt.Sprint(b.Keep)
+	for i, count := range []uint32{b.KeepDaily, b.KeepWeekly, b.KeepMonthly} {
+		if count > 0 {
+			keep += fmt.Sprintf(", %d %s", count, []string{"daily", "weekly", "monthly"}[i])
+		}
 	}
-	a.table([][]string{{"BACKUP TO", "SCHEDULE", "KEEP", "LAST", "NEXT", "VERIFIED"}, {to, schedule, keep, last, next, verified}})
-	if b.Failure != "" {
-		fmt.Fprintf(a.Out, "\nIts backup cannot be stored in %s.\n", b.Failure)
+	if b.Next == nil {
+		return schedule, keep, "now"
 	}
+	return schedule, keep, units.Time(b.Next.AsTime())
 }

@@ -232,6 +232,7 @@ var (
 	BackupInterrupted  = define("backup-interrupted", Normal, "The scheduled backup of {vm} was interrupted, and will be repeated: {reason}.")
 	BackupNotStored    = define("backup-not-stored", Warning, "{host} could not store a backup of {vm} in {destination}: {reason}. The earlier backups are kept, and it is retried.").clearedBy("backup-stored", "forgotten").reportedAs(ProblemBackupFailing)
 	BackupOverdue      = define("backup-overdue", Warning, "The scheduled backup of {vm} is overdue.").clearedBy("backup-stored", "forgotten").reportedAs(ProblemBackupOverdue)
+	BackupOverdueIn    = variant("backup-overdue", Warning, "The scheduled backup of {vm} to {destination} is overdue.")
 	BackupPruneFailed  = define("backup-prune-failed", Warning, "{host} could not delete old backups of {vm} in {destination}: {reason}.").alerting()
 	Restored           = define("restored", Normal, "The disks of {vm} were restored from a backup.").planned()
 	RestoreInterrupted = define("restore-interrupted", Warning, "A revert or restore of {vm} was interrupted on {member}, so its disks are as they were. Repeat the command.").copied()

@@ -15,6 +15,7 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -53,6 +54,9 @@ type View struct {
 	spill  *spill
 	failed chan struct{}
 
+	created  time.Time
+	lastRead atomic.Int64 // in nanoseconds since created
+
 	mu       sync.Mutex
 	err      error
 	saved    bitmap                  // chunks that are read from the spill file
@@ -69,9 +73,14 @@ func New(cfg Config) (*View, error) {
 	}
 	chunks := (cfg.Size + Chunk - 1) / Chunk
 	return &View{
-		cfg: cfg, spill: spill, failed: make(chan struct{}),
+		cfg: cfg, spill: spill, failed: make(chan struct{}), created: time.Now(),
 		saved: newBitmap(chunks), released: newBitmap(chunks), saving: map[int64]chan struct{}{},
 	}, nil
+}
+
+// Use returns when the view was created, and when it was last read, or else created.
+func (s *View) Use() (created, read time.Time) {
+	return s.created, s.created.Add(time.Duration(s.lastRead.Load()))
 }
 
 // Preserve must be called before n bytes of the disk are written or discarded. It does nothing on a nil or failed view.
@@ -134,6 +143,7 @@ func (s *View) copyToSpill(chunk int64) error {
 // ReadAt reads the view. It takes no lock that a writer needs: it reads the disk first, and then replaces the chunks that have been
 // saved. A chunk that is not saved by then cannot have been overwritten.
 func (s *View) ReadAt(b []byte, at int64) (int, error) {
+	s.lastRead.Store(int64(time.Since(s.created)))
 	if err := s.check(at, len(b)); err != nil {
 		return 0, err
 	}

@@ -176,8 +176,8 @@ var (
 		}
 		return "", s == "none"
 	}}
-	destination = verbatim("the name of a destination, or off", func(s string) bool { return names.Check(s) == nil })
-	interval    = Type{Range: "a time from 10s to 24h, or whole days up to 30d, such as 7d", parse: func(s string) (string, bool) {
+	destinations = Type{Range: "the name of a destination, up to four with commas between them, or off", parse: parseDestinations}
+	interval     = Type{Range: "a time from 10s to 24h, or whole days up to 30d, such as 7d", parse: func(s string) (string, bool) {
 		const day = 24 * time.Hour
 		d, _ := units.ParseDuration(s)
 		stored, valid := seconds(s, 10*time.Second, 30*day)
@@ -196,6 +196,19 @@ var (
 )
 
 var hostPattern = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]*$`)
+
+func parseDestinations(s string) (string, bool) {
+	const most = 4
+	var list []string
+	for name := range strings.SplitSeq(s, ",") {
+		name = strings.TrimSpace(name)
+		if names.Check(name) != nil || name == Reset || slices.Contains(list, name) {
+			return "", false
+		}
+		list = append(list, name)
+	}
+	return strings.Join(list, ","), len(list) == 1 || len(list) <= most && !slices.Contains(list, "off")
+}
 
 // seconds parses a time in whole seconds, and stores it in the largest unit that needs no fraction.
 func seconds(s string, least, most time.Duration) (string, bool) {

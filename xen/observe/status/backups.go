@@ -1,9 +1,11 @@
 package status
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"holdfast/engine/model"
@@ -12,6 +14,7 @@ import (
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/core/todo"
 	"holdfast/xen/pool/backup"
+	"holdfast/xen/pool/policyfile"
 	"holdfast/xen/pool/settings"
 )
 
@@ -21,21 +24,71 @@ func (w *view) addBackups(v *v1.VM, c *pool.Config) {
 	if s.To == "" && r.Last.To == "" && !w.lacksDestination(c.VM, r) {
 		return
 	}
-	v.Backups = &v1.Backups{}
-	if last := r.Last; last.To != "" {
-		v.Backups.Last = &v1.Backups_Stored{Time: timestamppb.New(last.Time), Bytes: uint64(last.Bytes), To: last.To, Host: last.Host}
-		v.Backups.Last.Verified = last.Verified
+	now := time.Now().In(settings.Read(w.node).Zone)
+	r, _ = r.Following(s, now) // the log does so in a moment
+	if len(r.Further) == 0 {
+		v.Backups = w.describeStanding(r, s, now)
+		return
 	}
-	if !r.Verified.IsZero() {
-		v.Backups.Verified = timestamppb.New(r.Verified)
+	var each []*v1.Backups
+	for _, single := range s.Each() {
+		each = append(each, w.describeStanding(r, single, now))
 	}
-	if b, now := v.Backups, time.Now().In(settings.Read(w.node).Zone); s.To != "" {
-		b.To, b.EverySeconds, b.At, b.Keep = s.To, uint32(s.Every.Seconds()), s.At, uint32(s.Keep)
-		b.Overdue, b.Failure, b.Percent = r.Overdue(s, now), r.Failure, w.cfg.Backups.Percent(r)
-		if next := r.Next(s, now); next.After(now) {
-			b.Next = timestamppb.New(next)
+	v.Backups = sumUp(each)
+}
+
+// describeStanding is for a schedule with one destination, or none.
+func (w *view) describeStanding(r backup.Record, s policyfile.Schedule, now time.Time) *v1.Backups {
+	b, at := &v1.Backups{}, r.At(s.To)
+	if last := at.Last; last.To != "" {
+		b.Last = &v1.Backups_Stored{Time: timestamppb.New(last.Time), Bytes: uint64(last.Bytes), To: last.To, Host: last.Host}
+		b.Last.Verified = last.Verified
+	}
+	if !at.Verified.IsZero() {
+		b.Verified = timestamppb.New(at.Verified)
+	}
+	if s.To == "" {
+		return b
+	}
+	b.To, b.EverySeconds, b.At = s.To, uint32(s.Every.Seconds()), s.At
+	b.Keep, b.KeepDaily, b.KeepWeekly, b.KeepMonthly = uint32(s.Keep), uint32(s.Daily), uint32(s.Weekly), uint32(s.Monthly)
+	b.Overdue, b.Failure, b.Percent = at.Overdue(s, now), at.Failure, w.cfg.Backups.Percent(r, s.To)
+	if next := at.Next(s, now); next.After(now) {
+		b.Next = timestamppb.New(next)
+	}
+	return b
+}
+
+// sumUp returns a VM's backups to all of several destinations.
+func sumUp(each []*v1.Backups) *v1.Backups {
+	isBefore := func(a, b *timestamppb.Timestamp) bool { return a.AsTime().Before(b.AsTime()) } // nil is before all others
+	all := proto.CloneOf(each[0])
+	for _, b := range each[1:] {
+		all.To += "," + b.To
+		all.Overdue, all.Failure, all.Percent = all.Overdue || b.Overdue, cmp.Or(all.Failure, b.Failure), cmp.Or(all.Percent, b.Percent)
+		if isBefore(all.Last.GetTime(), b.Last.GetTime()) {
+			all.Last = b.Last
+		}
+		if isBefore(all.Verified, b.Verified) {
+			all.Verified = b.Verified
+		}
+		if isBefore(b.Next, all.Next) {
+			all.Next = b.Next
 		}
 	}
+	all.Destinations = each
+	return all
+}
+
+// backupPercents returns the progress of a VM's backups by their destination, if it has several.
+func backupPercents(v *v1.VM) map[string]uint32 {
+	percents := map[string]uint32{}
+	for _, b := range v.Backups.GetDestinations() {
+		if b.Percent != nil {
+			percents[b.To] = *b.Percent
+		}
+	}
+	return percents
 }
 
 // lacksDestination reports whether a VM has lost its schedule or has half of one, although nobody has turned its backups off.
@@ -55,9 +108,11 @@ func (w *view) backupsToDo(vms []*v1.VM) (items []todo.Item) {
 		c := w.node.Pool().VM(w.node.FindVM(v.Name))
 		r := backup.Read(w.node, c.VM)
 		set := api.Command("set", v.Name)
-		if r.NotPruned != "" && b.To != "" {
-			text := fmt.Sprintf("old backups of %s are not deleted in %s.", v.Name, r.NotPruned)
-			items = append(items, todo.BackupNotPruned.Item(v.Name, "", text))
+		for _, single := range api.EachDestination(b) {
+			if why := r.At(single.To).NotPruned; why != "" && b.To != "" {
+				text := fmt.Sprintf("old backups of %s are not deleted in %s.", v.Name, why)
+				items = append(items, todo.BackupNotPruned.Item(v.Name, "", text))
+			}
 		}
 		switch {
 		case w.lacksDestination(c.VM, r):
@@ -67,11 +122,22 @@ func (w *view) backupsToDo(vms []*v1.VM) (items []todo.Item) {
 			text := fmt.Sprintf("the backup of %s is impossible, because the pool mirrors none of its disks. "+
 				"Back it up in another way, and run: %s backup-to=off", v.Name, set)
 			items = append(items, todo.BackupImpossible.Item(v.Name, "", text))
-		case b.GetFailure() != "":
+		default:
+			items = append(items, failingBackups(v)...)
+		}
+	}
+	return items
+}
+
+// failingBackups returns an item for each destination that gets no backups of a VM.
+func failingBackups(v *v1.VM) (items []todo.Item) {
+	for _, b := range api.EachDestination(v.Backups) {
+		switch {
+		case b.Failure != "":
 			text := fmt.Sprintf("the backup of %s cannot be stored in %s. It is retried.", v.Name, b.Failure)
 			items = append(items, todo.BackupFailing.Item(v.Name, "", text))
-		case b.GetOverdue():
-			text := fmt.Sprintf("the backup of %s is overdue. Check the events of %s.", v.Name, v.RunsOn)
+		case b.Overdue:
+			text := fmt.Sprintf("the backup of %s is overdue. Check the events of %s.", api.BackupSubject(v, b), v.RunsOn)
 			items = append(items, todo.BackupOverdue.Item(v.Name, "", text))
 		}
 	}

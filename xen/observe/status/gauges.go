@@ -8,6 +8,7 @@ import (
 	prometheus "github.com/VictoriaMetrics/metrics"
 
 	"holdfast/engine/model"
+	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/core/metrics"
 	"holdfast/xen/observe/redundancy"
@@ -133,5 +134,15 @@ func (g gauges) backups(v *v1.VM) {
 	}
 	if last := v.Backups.GetLast(); last != nil {
 		g.set(float64(last.Time.Seconds), "holdfast_vm_stored_backup_timestamp_seconds", v.Name)
+	}
+	for _, b := range api.EachDestination(v.Backups) {
+		if b.To == "" {
+			continue
+		}
+		g.flag(b.Overdue, "holdfast_vm_destination_overdue", v.Name, b.To)
+		g.flag(b.Failure != "", "holdfast_vm_destination_failing", v.Name, b.To)
+		if b.Last.GetTo() == b.To {
+			g.set(float64(b.Last.Time.Seconds), "holdfast_vm_destination_backup_timestamp_seconds", v.Name, b.To)
+		}
 	}
 }

@@ -164,7 +164,7 @@ func (r *Reporter) Progress() (progress []cluster.Progress) {
 				backupPercent = v.Backups.Percent
 			}
 			progress = append(progress, cluster.Progress{
-				BackupPercent: backupPercent, Addresses: v.Addresses,
+				BackupPercent: backupPercent, BackupPercents: backupPercents(v), Addresses: v.Addresses,
 
 				Name: v.Name, Revision: v.Revision, State: int32(v.State),
 				Note: v.Note, CopiedPercent: v.CopiedPercent, ReadyInSeconds: v.ReadyInSeconds, Cost: costToWire(v.Cost),
@@ -181,6 +181,11 @@ func mergeProgress(v *v1.VM, p cluster.Progress) {
 	v.Addresses = p.Addresses
 	if v.Backups != nil && p.BackupPercent != nil {
 		v.Backups.Percent = p.BackupPercent
+	}
+	for _, b := range v.Backups.GetDestinations() {
+		if percent, running := p.BackupPercents[b.To]; running {
+			b.Percent = &percent
+		}
 	}
 	if v.Revision != p.Revision || v.State != v1.VM_State(p.State) || v.State == v1.VM_OFF && p.CopiedPercent == nil {
 		return

@@ -8,6 +8,7 @@
 //
 // The host that has a VM makes its backups, one at a time for each destination. It
 // goes by the VM's [Record] alone, so the next host or daemon makes a backup that a failover or a restart has interrupted.
+// Each of a VM's destinations has its own [Standing] there. They take turns to read the disks, and one that hangs loses its turn.
 //
 // A backup is recorded only on evidence that it can be restored (R12):
 //

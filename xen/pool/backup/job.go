@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -20,7 +21,7 @@ import (
 // abandonAfter is how long a cancelled job waits for its destination. Nothing interrupts a system call on a share that hangs.
 const abandonAfter = 5 * time.Second
 
-// errRescheduled cancels a job whose VM has another destination by now, or none.
+// errRescheduled cancels a job whose VM no longer has its destination.
 var errRescheduled = errors.New("its schedule has changed")
 
 var errGone = errors.New("the VM is gone")
@@ -40,6 +41,8 @@ type job struct {
 	// operation begins the job's record at its first call, so that a VM that is not ready leaves none.
 	operation func() *operations.Record
 	progress  func(percent uint32)
+	// progressed is when progress was last called. It belongs to the loop.
+	progressed time.Time
 	// retried is the record of the failed attempt that this one repeats, and continues; nil for the first one.
 	retried *operations.Record
 	// calls are those of the destination, which stays busy until even an abandoned one has returned.
@@ -64,7 +67,7 @@ func (s *Scheduler) attempt(j *job) {
 		j.operation().SetPercent(percent)
 		s.node.Post(func() {
 			if j.state.running == j {
-				j.state.percent = &percent
+				j.state.percent, j.progressed = &percent, time.Now()
 			}
 		})
 	}
@@ -75,6 +78,8 @@ func (s *Scheduler) attempt(j *job) {
 		s.succeeded(j, stored)
 	case errors.Is(err, ErrNotNow):
 		s.node.Post(func() { j.state.retryAt = time.Now().Add(2 * checkInterval) }) // lets the other VMs go first
+	case errors.Is(context.Cause(j.ctx), errHoldsUp):
+		s.failed(j, result{byDestination: true}, errHoldsUp)
 	case j.ctx.Err() != nil:
 		s.cancelled(j)
 	default:
@@ -159,29 +164,30 @@ func (s *Scheduler) succeeded(j *job, stored result) {
 	var schedule policyfile.Schedule
 	var notPruned string
 	recorded := s.update(j, func(r *Record) {
-		r.Last = Stored{Time: stored.instant.UTC(), Bytes: stored.bytes, To: j.To, Host: j.host, Verified: stored.verified}
-		r.Failure, r.NoRetry = "", Attempt{}
+		at := r.At(j.To)
+		at.Last = Stored{Time: stored.instant.UTC(), Bytes: stored.bytes, To: j.To, Host: j.host, Verified: stored.verified}
+		at.Failure, at.NoRetry = "", Attempt{}
 		if stored.verified {
-			r.Verified = time.Now().UTC()
+			at.Verified = time.Now().UTC()
 		}
 		if stored.mount != (Mount{}) {
 			r.rememberMount(stored.mount)
 		}
 		j.state.failures, j.state.percent = 0, nil
 		schedule = s.cfg.Placement.Policies().Schedule(s.node.DefinedName(j.number))
-		notPruned = r.NotPruned
+		notPruned = at.NotPruned
 	})
 	if !recorded {
 		return
 	}
 	s.cfg.Metrics.Backup(j.vm, true, stored.instant)
 	s.cfg.Events.Say(events.BackupStored, j.vm, "", j.host, units.Time(stored.instant), j.To, units.Size(stored.bytes))
-	if schedule == j.Schedule { // otherwise more may have to be kept now
+	if slices.Contains(schedule.Each(), j.Schedule) { // otherwise more may have to be kept now
 		s.prune(j, stored, notPruned)
 	}
 }
 
-// prune deletes the backups that a new one replaces. recorded is the present Record.NotPruned.
+// prune deletes the backups that a new one replaces. recorded is the present Standing.NotPruned.
 func (s *Scheduler) prune(j *job, stored result, recorded string) {
 	err := stored.doubt
 	if err == nil {
@@ -199,7 +205,7 @@ func (s *Scheduler) prune(j *job, stored result, recorded string) {
 		s.cfg.Events.Say(events.BackupPruneFailed, j.vm, "", j.host, j.To, reason)
 	}
 	if failure != recorded {
-		s.update(j, func(r *Record) { r.NotPruned = failure })
+		s.update(j, func(r *Record) { r.At(j.To).NotPruned = failure })
 	}
 }
 
@@ -211,7 +217,7 @@ func (s *Scheduler) cancelled(j *job) {
 	}
 	j.operation().Fail("The backup of " + j.vm + " was cancelled.")
 	if !rescheduled {
-		s.update(j, func(r *Record) { r.NoRetry = Attempt{Time: time.Now().UTC(), To: j.To} })
+		s.update(j, func(r *Record) { r.At(j.To).NoRetry = Attempt{Time: time.Now().UTC(), To: j.To} })
 	}
 }
 
@@ -240,10 +246,10 @@ func (s *Scheduler) failed(j *job, attempt result, err error) {
 	}
 	s.cfg.Events.Say(events.BackupNotStored, j.vm, "", j.host, j.To, reason)
 	s.update(j, func(r *Record) {
-		if !r.Since.IsZero() && r.Last.Time.Equal(j.last) { // or it is off, or the VM's next host has made the backup
-			r.Failure = fmt.Sprintf("%s on %s: %s", j.To, j.host, reason)
+		if at := r.At(j.To); !at.Since.IsZero() && at.Last.Time.Equal(j.last) { // or it is off, or the VM's next host has made the backup
+			at.Failure = fmt.Sprintf("%s on %s: %s", j.To, j.host, reason)
 			if unproven {
-				r.NoRetry = Attempt{Time: attempt.instant.UTC(), To: j.To}
+				at.NoRetry = Attempt{Time: attempt.instant.UTC(), To: j.To}
 			}
 		}
 	})

@@ -1,6 +1,10 @@
 package backup
 
 import (
+	"cmp"
+	"crypto/rand"
+	"slices"
+	"strings"
 	"time"
 
 	"holdfast/engine/model"
@@ -13,9 +17,23 @@ import (
 type Record struct {
 	// ID is random, and marks the backups of this VM. Another VM of the same name, here or in another pool, has another one.
 	ID string `json:"id"`
-	// Since is when the schedule was turned on; zero: it is off.
+	// Standing is that of the first destination, and Further has those of the others. A release that knows only one destination
+	// drops Further, after which their backups are due at once.
+	Standing
+	Further []Standing `json:"further,omitempty"`
+	// HadBackups says that there are some, although the record may no longer have their destination.
+	HadBackups bool `json:"hadBackups,omitempty"`
+	// Mounts are those of the folders that were used last, the oldest first.
+	Mounts []Mount `json:"mounts,omitempty"`
+}
+
+// Standing is how a VM's backups to one destination are doing.
+type Standing struct {
+	// To is the destination. It is empty if the schedule has no other.
+	To string `json:"to,omitempty"`
+	// Since is when the schedule was turned on, or got this destination as a further one; zero: it is off.
 	Since time.Time `json:"since,omitzero"`
-	// Last is the newest backup.
+	// Last is the newest backup. It is in another destination if this one has just replaced that.
 	Last Stored `json:"last,omitzero"`
 	// Failure says why no later one was stored; empty: nothing is known to be wrong.
 	Failure string `json:"failure,omitempty"`
@@ -25,8 +43,6 @@ type Record struct {
 	NotPruned string `json:"notPruned,omitempty"`
 	// NoRetry is the last attempt, if it was cancelled or lacks only evidence. It is not repeated before the schedule's next time.
 	NoRetry Attempt `json:"noRetry,omitzero"`
-	// Mounts are those of the folders that were used last, the oldest first.
-	Mounts []Mount `json:"mounts,omitempty"`
 }
 
 // Attempt says when a backup to a destination was attempted.
@@ -55,6 +71,70 @@ func Read(n node.Documents, vm model.VMID) (r Record) {
 	return r
 }
 
+func (r Record) standings() []Standing { return append([]Standing{r.Standing}, r.Further...) }
+
+// At returns the standing of a destination. That of one which the record does not have is zero, and changes to it are lost.
+func (r *Record) At(to string) *Standing {
+	if r.To == "" || r.To == to {
+		return &r.Standing
+	}
+	return cmp.Or(r.further(to), &Standing{})
+}
+
+func (r *Record) further(to string) *Standing {
+	if i := slices.IndexFunc(r.Further, func(s Standing) bool { return s.To == to }); i >= 0 {
+		return &r.Further[i]
+	}
+	return nil
+}
+
+// HasBackups reports whether a schedule has ever stored one.
+func (r Record) HasBackups() bool {
+	return r.HadBackups || slices.ContainsFunc(r.standings(), func(s Standing) bool { return s.Last.To != "" })
+}
+
+// Following returns the record with a standing for each destination of a schedule, and whether that is a change.
+func (r Record) Following(s policyfile.Schedule, now time.Time) (_ Record, changed bool) {
+	before, names := r, s.Destinations()
+	if len(r.Further) > 0 {
+		r.HadBackups = r.HasBackups()
+	}
+	if len(names) == 0 {
+		r.Standing, r.Further = Standing{Last: r.Last, Verified: r.Verified}, nil
+	} else {
+		const idLength = 10 // 50 bits
+		if r.ID == "" {
+			r.ID = strings.ToLower(rand.Text()[:idLength])
+		}
+		standings := r.standingsOf(names, now)
+		r.Standing, r.Further = standings[0], standings[1:]
+	}
+	return r, r.HadBackups != before.HadBackups || !slices.Equal(r.standings(), before.standings())
+}
+
+// standingsOf returns those of some destinations. One that replaces the first takes over its standing, so that a backup stays overdue
+// until one is stored.
+func (r Record) standingsOf(names []string, now time.Time) (standings []Standing) {
+	r.To = cmp.Or(r.To, r.Last.To)
+	if !slices.Contains(names, r.To) && r.further(names[0]) == nil {
+		r.To = names[0]
+	}
+	for _, name := range names {
+		var standing Standing
+		if name == r.To {
+			standing = r.Standing
+		} else if further := r.further(name); further != nil {
+			standing = *further
+		}
+		standing.To, standing.Since = name, cmp.Or(standing.Since, now.UTC())
+		standings = append(standings, standing)
+	}
+	if len(standings) == 1 {
+		standings[0].To = ""
+	}
+	return standings
+}
+
 const (
 	// minGrace is the least time for which a backup may be late, so that a short interval outlasts a failover.
 	minGrace = 5 * time.Minute
@@ -63,7 +143,7 @@ const (
 )
 
 // Next returns when the next backup is due. A time that is not after now means at once.
-func (r Record) Next(s policyfile.Schedule, now time.Time) time.Time {
+func (r Standing) Next(s policyfile.Schedule, now time.Time) time.Time {
 	to, last := r.Last.To, r.Last.Time
 	if r.NoRetry.To == s.To {
 		to, last = r.NoRetry.To, r.NoRetry.Time
@@ -75,7 +155,7 @@ func (r Record) Next(s policyfile.Schedule, now time.Time) time.Time {
 }
 
 // Overdue reports whether there has been no backup for one and a half intervals. The half is the time for making one.
-func (r Record) Overdue(s policyfile.Schedule, now time.Time) bool {
+func (r Standing) Overdue(s policyfile.Schedule, now time.Time) bool {
 	limit := s.Every + max(s.Every/2, minGrace)
 	return s.To != "" && !r.Since.IsZero() && now.Sub(r.Since).Abs() > limit && now.Sub(r.Last.Time).Abs() > limit
 }

@@ -1,13 +1,10 @@
 package backup
 
 import (
-	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"io"
 	"slices"
-	"strings"
 	"time"
 
 	"holdfast/engine/model"
@@ -27,12 +24,18 @@ const (
 	checkInterval = 2 * time.Second
 	// The wait after a failure doubles from firstRetry to lastRetry, but is never longer than the schedule's interval.
 	firstRetry, lastRetry = 30 * time.Second, time.Hour
+	// maxHoldUp is how long a destination may take no data while another one waits for the VM, whose disks have one image at a time.
+	// It is never longer than its schedule's interval.
+	maxHoldUp = 10 * time.Minute
 
 	methodDestinations = "backup.destinations"
 )
 
 // ErrNotNow is wrapped by Config.Write for a VM that will soon be ready or gone, such as one that is starting.
 var ErrNotNow = errors.New("the VM cannot be backed up now")
+
+// errHoldsUp cancels a job, which then counts as failed.
+var errHoldsUp = errors.New("it took no data for too long, while other work was waiting for the VM's disks")
 
 // Config is what a Scheduler needs.
 type Config struct {
@@ -46,38 +49,43 @@ type Config struct {
 	Destinations *Registry
 	// Write writes a backup of a VM on this host, and returns its instant. It is called outside the loop.
 	Write func(ctx context.Context, vm string, to io.Writer, progress func(percent uint32)) (time.Time, error)
+	// ImageUse returns when the present image of a VM's disks on this host was taken, and last read. Both are zero if there is none.
+	ImageUse func(model.VMID) (taken, read time.Time)
 }
 
 // Scheduler is one member's part in the scheduled backups.
 type Scheduler struct {
-	cfg  Config
-	node *node.Node
-	vms  map[string]*state // by Record.ID
-	busy map[string]bool   // the destinations in use
+	cfg    Config
+	node   *node.Node
+	states map[stateKey]*state
+	busy   map[string]bool // the destinations in use
 }
 
-// state is what only this member knows of a VM's backups. It lasts for as long as the schedule is the same.
+type stateKey struct {
+	id string // see Record.ID
+	to string
+}
+
+// state is what only this member knows of a VM's backups to one destination. It lasts for as long as the schedule is the same.
 type state struct {
 	schedule policyfile.Schedule
 	running  *job
 	percent  *uint32 // nil until the backup has data
 	failures int     // in a row
 	retryAt  time.Time
-	failed   *job // the last attempt that is to be repeated
-	overdue  bool // as it was announced
+	failed   *job      // the last attempt that is to be repeated
+	overdue  bool      // as it was announced
+	heldUp   time.Time // when a job was last cancelled with errHoldsUp
 }
 
-// outdatedBy reports whether a schedule needs a new state. A running backup continues unless its destination has changed.
+// outdatedBy reports whether a schedule needs a new state. A running backup continues.
 func (v *state) outdatedBy(schedule policyfile.Schedule) bool {
-	if v.running != nil {
-		return v.schedule.To != schedule.To
-	}
-	return v.schedule != schedule
+	return v.running == nil && v.schedule != schedule
 }
 
 // New returns a Scheduler.
 func New(cfg Config) *Scheduler {
-	return &Scheduler{cfg: cfg, node: cfg.Node, vms: map[string]*state{}, busy: map[string]bool{}}
+	return &Scheduler{cfg: cfg, node: cfg.Node, states: map[stateKey]*state{}, busy: map[string]bool{}}
 }
 
 // Destinations asks a host for the names of its destinations. It is not for the loop.
@@ -89,9 +97,9 @@ func Destinations(ctx context.Context, c *cluster.Cluster, host model.NodeID) ([
 	return *names, nil
 }
 
-// Percent returns the progress of the backup that this host is making of a VM, or nil.
-func (s *Scheduler) Percent(r Record) *uint32 {
-	if v := s.vms[r.ID]; v != nil {
+// Percent returns the progress of the backup that this host is making of a VM to a destination, or nil.
+func (s *Scheduler) Percent(r Record, to string) *uint32 {
+	if v := s.states[stateKey{r.ID, to}]; v != nil {
 		return v.percent
 	}
 	return nil
@@ -117,63 +125,88 @@ func (s *Scheduler) check() (commands []model.Command) {
 	if !n.Decides() { // the VMs may have moved, and no backup could be recorded
 		return nil
 	}
-	policies, now, before := s.cfg.Placement.Policies(), time.Now().In(settings.Read(n).Zone), s.vms
-	s.vms = map[string]*state{}
+	now, before := time.Now().In(settings.Read(n).Zone), s.states
+	s.states = map[stateKey]*state{}
 	var due []*job
 	for _, c := range n.VMs() {
-		name, r := n.VMName(c.VM), Read(n, c.VM)
-		schedule := policies.Schedule(n.DefinedName(c.VM))
-		if on := schedule.To != ""; on == r.Since.IsZero() {
-			commands = append(commands, n.Write(recordKey(c.VM), r.switched(on, now)))
-			continue
-		} else if !on {
-			continue
+		schedule := s.cfg.Placement.Policies().Schedule(n.DefinedName(c.VM))
+		r, changed := Read(n, c.VM).Following(schedule, now)
+		if changed {
+			commands = append(commands, n.Write(recordKey(c.VM), r))
 		}
-		v := before[r.ID]
-		if v == nil || v.outdatedBy(schedule) {
-			v = &state{schedule: schedule}
-		}
-		s.vms[r.ID] = v
-		overdue := r.Overdue(schedule, now)
-		if overdue && !v.overdue {
-			s.cfg.Events.Say(events.BackupOverdue, name, "")
-		}
-		v.overdue = overdue
-		if next := r.Next(schedule, now); s.isHost(&c) && v.running == nil && !now.Before(v.retryAt) && !now.Before(next) {
-			backups := series{Schedule: schedule, pool: s.cfg.Pool, vm: name, id: r.ID}
-			j := &job{series: backups, number: c.VM, last: r.Last.Time, state: v}
-			if v.failed != nil && v.failed.last.Equal(j.last) { // no host has stored a backup since
-				j.retried = v.failed.operation()
+		for _, single := range schedule.Each() {
+			key, standing := stateKey{r.ID, single.To}, r.At(single.To)
+			v := before[key]
+			if v == nil || v.outdatedBy(single) {
+				v = &state{schedule: single}
 			}
-			due = append(due, j)
+			s.states[key] = v
+			s.announceOverdue(c.VM, v, standing, now)
+			isDue := v.running == nil && !now.Before(v.retryAt) && !now.Before(standing.Next(single, now))
+			if isDue && !changed && s.isHost(&c) {
+				backups := series{Schedule: single, pool: s.cfg.Pool, vm: n.VMName(c.VM), id: r.ID}
+				due = append(due, &job{series: backups, number: c.VM, last: standing.Last.Time, state: v})
+			}
 		}
 	}
-	for id, v := range before {
-		if v.running != nil && s.vms[id] != v {
+	for key, v := range before {
+		if v.running != nil && s.states[key] != v {
 			v.running.cancel(errRescheduled)
 		}
 	}
-	slices.SortStableFunc(due, func(a, b *job) int { return a.last.Compare(b.last) })
-	for _, j := range due {
-		if !s.busy[j.To] {
-			j.host, j.zone, j.mounts = n.SelfName(), now.Location(), knownMounts(n, n.VMs())
-			j.ctx, j.cancel = context.WithCancelCause(n.Context())
-			s.busy[j.To], j.state.running = true, j
-			go s.attempt(j)
-		}
-	}
+	s.begin(due, now)
 	return commands
 }
 
-// switched returns the record of a schedule that is turned on or off.
-func (r Record) switched(on bool, now time.Time) Record {
-	const idLength = 10 // 50 bits
-	r.ID, r.Since, r.Failure = cmp.Or(r.ID, strings.ToLower(rand.Text()[:idLength])), time.Time{}, ""
-	r.NotPruned, r.NoRetry = "", Attempt{}
-	if on {
-		r.Since = now.UTC()
+// announceOverdue adds an event when a backup has become overdue.
+func (s *Scheduler) announceOverdue(vm model.VMID, v *state, standing *Standing, now time.Time) {
+	overdue := standing.Overdue(v.schedule, now)
+	switch {
+	case !overdue || v.overdue:
+	case standing.To == "":
+		s.cfg.Events.Say(events.BackupOverdue, s.node.VMName(vm), "")
+	default:
+		s.cfg.Events.Say(events.BackupOverdueIn, s.node.VMName(vm), "", standing.To)
 	}
-	return r
+	v.overdue = overdue
+}
+
+// begin begins those of some jobs whose destination and VM are free, in the order in which they have had their last turn.
+func (s *Scheduler) begin(due []*job, now time.Time) {
+	lastTurn := func(j *job) time.Time { return slices.MaxFunc([]time.Time{j.last, j.state.heldUp}, time.Time.Compare) }
+	slices.SortStableFunc(due, func(a, b *job) int { return lastTurn(a).Compare(lastTurn(b)) })
+	n, begun := s.node, map[model.VMID]bool{}
+	for _, j := range due {
+		if s.busy[j.To] || begun[j.number] {
+			continue
+		}
+		if taken, read := s.cfg.ImageUse(j.number); !taken.IsZero() {
+			s.cancelIdleHolder(j.number, taken, read)
+			continue
+		}
+		if failed := j.state.failed; failed != nil && failed.last.Equal(j.last) { // no host has stored a backup since
+			j.retried = failed.operation()
+		}
+		j.host, j.zone, j.mounts = n.SelfName(), now.Location(), knownMounts(n, n.VMs())
+		j.ctx, j.cancel = context.WithCancelCause(n.Context())
+		s.busy[j.To], begun[j.number], j.state.running = true, true, j
+		go s.attempt(j)
+	}
+}
+
+// cancelIdleHolder cancels the job that has a VM's image, if it has stopped reading. A job reports progress while it has an image. One
+// that has not done so since this image was taken is being verified or pruned, and the image is another job's or an operator's.
+func (s *Scheduler) cancelIdleHolder(vm model.VMID, taken, read time.Time) {
+	for _, v := range s.states {
+		j := v.running
+		if j == nil || j.number != vm || j.progressed.Before(taken) {
+			continue
+		}
+		if idle := min(time.Since(read), time.Since(j.progressed)); idle > min(maxHoldUp, j.Every) {
+			j.cancel(errHoldsUp)
+			v.heldUp = time.Now()
+		}
+	}
 }
 
 // isHost reports whether this member has to back up a VM. If that is off and its host is lost, the other one stands in.

@@ -138,6 +138,8 @@ type Progress struct {
 	Migration   *Migration   `json:"migration,omitempty"`
 
 	BackupPercent *uint32 `json:"backupPercent,omitempty"`
+	// BackupPercents has that for each destination, if there are several.
+	BackupPercents map[string]uint32 `json:"backupPercents,omitempty"`
 
 	// Addresses are those that its guest agent has reported.
 	Addresses []string `json:"addresses,omitempty"`

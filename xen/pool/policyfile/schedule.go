@@ -27,13 +27,29 @@ const (
 
 // Schedule says when and where a VM is backed up.
 type Schedule struct {
-	To    string        // the name of a destination; empty: the schedule is off
+	To    string        // the names of its destinations, with commas between them; empty: the schedule is off
 	Every time.Duration // less than a day, or whole days
 	At    string        // a time of day, as 02:00
 	Keep  int           // at least 1
 
 	// The last backup of so many days, weeks and months is kept too.
 	Daily, Weekly, Monthly int
+}
+
+// Destinations returns the names in To.
+func (s Schedule) Destinations() []string { return splitNames(s.To) }
+
+func splitNames(list string) []string {
+	return strings.FieldsFunc(list, func(r rune) bool { return r == ',' })
+}
+
+// Each returns a schedule for each destination.
+func (s Schedule) Each() (each []Schedule) {
+	for _, to := range s.Destinations() {
+		s.To = to
+		each = append(each, s)
+	}
+	return each
 }
 
 // Schedule returns that of a VM: its own settings, else those of its group, else the defaults.
@@ -53,9 +69,9 @@ func (p *Policies) HasHalfSchedule(vm string) bool {
 	return p.setsForVM(vm, keyBackupEvery, keyBackupAt, keyBackupKeep, keyBackupDaily, keyBackupWeekly, keyBackupMonthly) && !p.HasBackupChoice(vm)
 }
 
-// UsesDestination reports whether a VM or group has a name as its backup-to.
+// UsesDestination reports whether a VM or group has a name in its backup-to.
 func (p *Policies) UsesDestination(name string) bool {
-	return slices.ContainsFunc(p.ofVMsAndGroups(), func(s Settings) bool { return s[keyBackupTo] == name })
+	return slices.ContainsFunc(p.ofVMsAndGroups(), func(s Settings) bool { return slices.Contains(splitNames(s[keyBackupTo]), name) })
 }
 
 // ResolveOff replaces the words that people use for backup-to=off, unless they name a destination. It returns them, sorted.

@@ -27,7 +27,8 @@ backup-to = "off"
 	assert.Equal(t, p, parse(t, p.Format()))
 
 	for key, values := range map[string][]string{
-		keyBackupTo: {"/mnt/backup", "a b", "$(id)"}, keyBackupEvery: {"9s", "36h", "744h", "31d"}, keyBackupAt: {"24:00"}, keyBackupKeep: {"0", "all"},
+		keyBackupTo:    {"/mnt/backup", "a b", "$(id)", "nas,", "nas,nas", "nas,off", "nas,default", "a,b,c,d,e"},
+		keyBackupEvery: {"9s", "36h", "744h", "31d"}, keyBackupAt: {"24:00"}, keyBackupKeep: {"0", "all"},
 	} {
 		for _, value := range values {
 			assert.Error(t, p.Set(VM, "db", key, value), value)
@@ -35,6 +36,15 @@ backup-to = "off"
 	}
 	p.VMs["db"][keyBackupKeep], p.VMs["db"][keyBackupEvery] = "daily:7", "720h"
 	assert.Greater(t, p.Schedule("db").History(), 100*365*day, "a value of a later release deletes nothing")
+}
+
+func TestSeveralDestinations(t *testing.T) {
+	p := parse(t, "[vm.db]\nbackup-to = \"vault, nas\"\n")
+	assert.Equal(t, "vault,nas", p.Schedule("db").To)
+	assert.Equal(t, []Schedule{{To: "vault", Every: day, At: "02:00", Keep: 7}, {To: "nas", Every: day, At: "02:00", Keep: 7}}, p.Schedule("db").Each())
+	assert.Empty(t, p.Schedule("web").Each())
+	assert.True(t, p.UsesDestination("nas"))
+	assert.False(t, p.UsesDestination("na"))
 }
 
 func TestScheduleTimes(t *testing.T) {

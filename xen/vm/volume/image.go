@@ -59,6 +59,14 @@ var ErrImageBusy = errors.New("another backup of the VM is in progress")
 // HasImage reports whether an image is in use.
 func (v *Volume) HasImage() bool { return v.image != nil && v.image.view.Err() == nil }
 
+// ImageUse returns when the image that is in use was taken, and last read. Both are zero if there is none.
+func (v *Volume) ImageUse() (taken, read time.Time) {
+	if !v.HasImage() {
+		return taken, read
+	}
+	return v.image.view.Use()
+}
+
 // TakeImage returns an image of the disks of a running guest, or of a closed copy. It is not for the loop. spillLimit bounds the data
 // that is kept because the guest overwrites it; 0 means half of the free space. atInstant runs in the loop, at the image's instant,
 // and may refuse it.

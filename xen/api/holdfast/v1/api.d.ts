@@ -883,6 +883,10 @@ declare namespace API {
     overdue: boolean;
     failure: string;
     verified?: string;
+    keepDaily: number;
+    keepWeekly: number;
+    keepMonthly: number;
+    destinations: Backups[];
   }
   interface Backups_Stored {
     time?: string;

@@ -5616,17 +5616,23 @@ func (x *Backup) GetSpillLimitBytes() uint64 {
 
 // A VM's scheduled backups. The schedule is changed with Set.
 type Backups struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	To            string                 `protobuf:"bytes,1,opt,name=to,proto3" json:"to,omitempty"` // the destination; empty: the schedule is off, and only last is set
-	EverySeconds  uint32                 `protobuf:"varint,2,opt,name=every_seconds,json=everySeconds,proto3" json:"every_seconds,omitempty"`
-	At            string                 `protobuf:"bytes,3,opt,name=at,proto3" json:"at,omitempty"` // a time of day in the pool's zone, as 02:00
-	Keep          uint32                 `protobuf:"varint,4,opt,name=keep,proto3" json:"keep,omitempty"`
-	Last          *Backups_Stored        `protobuf:"bytes,5,opt,name=last,proto3" json:"last,omitempty"`              // the newest backup, if there is one
-	Next          *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=next,proto3" json:"next,omitempty"`              // not set while a backup is due
-	Percent       *uint32                `protobuf:"varint,7,opt,name=percent,proto3,oneof" json:"percent,omitempty"` // progress of the backup that is being made
-	Overdue       bool                   `protobuf:"varint,8,opt,name=overdue,proto3" json:"overdue,omitempty"`       // there has been no backup for one and a half intervals
-	Failure       string                 `protobuf:"bytes,9,opt,name=failure,proto3" json:"failure,omitempty"`        // the destination, the host, and why the last attempt failed there; empty: it did not
-	Verified      *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=verified,proto3" json:"verified,omitempty"`     // when one of its backups was last read back and checked; absent: never
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	To           string                 `protobuf:"bytes,1,opt,name=to,proto3" json:"to,omitempty"` // the destinations, with commas between them; empty: the schedule is off, and only last is set
+	EverySeconds uint32                 `protobuf:"varint,2,opt,name=every_seconds,json=everySeconds,proto3" json:"every_seconds,omitempty"`
+	At           string                 `protobuf:"bytes,3,opt,name=at,proto3" json:"at,omitempty"` // a time of day in the pool's zone, as 02:00
+	Keep         uint32                 `protobuf:"varint,4,opt,name=keep,proto3" json:"keep,omitempty"`
+	Last         *Backups_Stored        `protobuf:"bytes,5,opt,name=last,proto3" json:"last,omitempty"`              // the newest backup, if there is one
+	Next         *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=next,proto3" json:"next,omitempty"`              // not set while a backup is due
+	Percent      *uint32                `protobuf:"varint,7,opt,name=percent,proto3,oneof" json:"percent,omitempty"` // progress of the backup that is being made
+	Overdue      bool                   `protobuf:"varint,8,opt,name=overdue,proto3" json:"overdue,omitempty"`       // there has been no backup for one and a half intervals
+	Failure      string                 `protobuf:"bytes,9,opt,name=failure,proto3" json:"failure,omitempty"`        // the destination, the host, and why the last attempt failed there; empty: it did not
+	Verified     *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=verified,proto3" json:"verified,omitempty"`     // when one of its backups was last read back and checked; absent: never
+	KeepDaily    uint32                 `protobuf:"varint,20,opt,name=keep_daily,json=keepDaily,proto3" json:"keep_daily,omitempty"`
+	KeepWeekly   uint32                 `protobuf:"varint,21,opt,name=keep_weekly,json=keepWeekly,proto3" json:"keep_weekly,omitempty"`
+	KeepMonthly  uint32                 `protobuf:"varint,22,opt,name=keep_monthly,json=keepMonthly,proto3" json:"keep_monthly,omitempty"`
+	// One for each destination, if there are several. The other fields then sum them up: the newest backup, the one that is due first,
+	// the first failure, and whether any is overdue.
+	Destinations  []*Backups `protobuf:"bytes,23,rep,name=destinations,proto3" json:"destinations,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5727,6 +5733,34 @@ func (x *Backups) GetFailure() string {
 func (x *Backups) GetVerified() *timestamppb.Timestamp {
 	if x != nil {
 		return x.Verified
+	}
+	return nil
+}
+
+func (x *Backups) GetKeepDaily() uint32 {
+	if x != nil {
+		return x.KeepDaily
+	}
+	return 0
+}
+
+func (x *Backups) GetKeepWeekly() uint32 {
+	if x != nil {
+		return x.KeepWeekly
+	}
+	return 0
+}
+
+func (x *Backups) GetKeepMonthly() uint32 {
+	if x != nil {
+		return x.KeepMonthly
+	}
+	return 0
+}
+
+func (x *Backups) GetDestinations() []*Backups {
+	if x != nil {
+		return x.Destinations
 	}
 	return nil
 }
@@ -7919,7 +7953,7 @@ func (x *CloneVM) GetAs() *NewVM {
 type StoreBackup struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Vm            string                 `protobuf:"bytes,1,opt,name=vm,proto3" json:"vm,omitempty"`
-	Destination   string                 `protobuf:"bytes,2,opt,name=destination,proto3" json:"destination,omitempty"` // empty: the VM's backup-to
+	Destination   string                 `protobuf:"bytes,2,opt,name=destination,proto3" json:"destination,omitempty"` // empty: the first in the VM's backup-to
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9379,7 +9413,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x02on\x18\x02 \x01(\tR\x02on\"D\n" +
 	"\x06Backup\x12\x0e\n" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\x12*\n" +
-	"\x11spill_limit_bytes\x18\x02 \x01(\x04R\x0fspillLimitBytes\"\xeb\x03\n" +
+	"\x11spill_limit_bytes\x18\x02 \x01(\x04R\x0fspillLimitBytes\"\x88\x05\n" +
 	"\aBackups\x12\x0e\n" +
 	"\x02to\x18\x01 \x01(\tR\x02to\x12#\n" +
 	"\revery_seconds\x18\x02 \x01(\rR\feverySeconds\x12\x0e\n" +
@@ -9391,7 +9425,13 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\aoverdue\x18\b \x01(\bR\aoverdue\x12\x18\n" +
 	"\afailure\x18\t \x01(\tR\afailure\x126\n" +
 	"\bverified\x18\n" +
-	" \x01(\v2\x1a.google.protobuf.TimestampR\bverified\x1a\x8e\x01\n" +
+	" \x01(\v2\x1a.google.protobuf.TimestampR\bverified\x12\x1d\n" +
+	"\n" +
+	"keep_daily\x18\x14 \x01(\rR\tkeepDaily\x12\x1f\n" +
+	"\vkeep_weekly\x18\x15 \x01(\rR\n" +
+	"keepWeekly\x12!\n" +
+	"\fkeep_monthly\x18\x16 \x01(\rR\vkeepMonthly\x128\n" +
+	"\fdestinations\x18\x17 \x03(\v2\x14.holdfast.v1.BackupsR\fdestinations\x1a\x8e\x01\n" +
 	"\x06Stored\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x0e\n" +
@@ -9915,55 +9955,56 @@ var file_holdfast_v1_pool_proto_depIdxs = []int32{
 	111, // 109: holdfast.v1.Backups.last:type_name -> holdfast.v1.Backups.Stored
 	115, // 110: holdfast.v1.Backups.next:type_name -> google.protobuf.Timestamp
 	115, // 111: holdfast.v1.Backups.verified:type_name -> google.protobuf.Timestamp
-	66,  // 112: holdfast.v1.CreateVM.export:type_name -> holdfast.v1.FromExport
-	67,  // 113: holdfast.v1.FromExport.source:type_name -> holdfast.v1.ExportSource
-	71,  // 114: holdfast.v1.Import.disks:type_name -> holdfast.v1.ImportDisk
-	8,   // 115: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
-	72,  // 116: holdfast.v1.DoResponse.staged:type_name -> holdfast.v1.Staged
-	44,  // 117: holdfast.v1.DoResponse.policy_plan:type_name -> holdfast.v1.PolicyPlan
-	46,  // 118: holdfast.v1.DoResponse.placement:type_name -> holdfast.v1.Placement
-	53,  // 119: holdfast.v1.DoResponse.config:type_name -> holdfast.v1.Configuration
-	85,  // 120: holdfast.v1.DoResponse.snapshots:type_name -> holdfast.v1.SnapshotIDs
-	112, // 121: holdfast.v1.DoResponse.identities:type_name -> holdfast.v1.DoResponse.IdentitiesEntry
-	115, // 122: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
-	9,   // 123: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
-	115, // 124: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
-	77,  // 125: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
-	18,  // 126: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
-	77,  // 127: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
-	115, // 128: holdfast.v1.VMSnapshot.time:type_name -> google.protobuf.Timestamp
-	115, // 129: holdfast.v1.VMSnapshot.expires:type_name -> google.protobuf.Timestamp
-	113, // 130: holdfast.v1.VMSnapshot.missing:type_name -> holdfast.v1.VMSnapshot.MissingEntry
-	85,  // 131: holdfast.v1.DeleteSnapshot.confirmed:type_name -> holdfast.v1.SnapshotIDs
-	87,  // 132: holdfast.v1.CloneVM.as:type_name -> holdfast.v1.NewVM
-	87,  // 133: holdfast.v1.RestoreBackup.as:type_name -> holdfast.v1.NewVM
-	10,  // 134: holdfast.v1.Rollout.state:type_name -> holdfast.v1.Rollout.State
-	115, // 135: holdfast.v1.Rollout.time:type_name -> google.protobuf.Timestamp
-	114, // 136: holdfast.v1.AddLink.nics:type_name -> holdfast.v1.AddLink.NicsEntry
-	109, // 137: holdfast.v1.Policies.Settings.values:type_name -> holdfast.v1.Policies.Settings.ValuesEntry
-	105, // 138: holdfast.v1.Policies.HostsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	105, // 139: holdfast.v1.Policies.GroupsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	105, // 140: holdfast.v1.Policies.VmsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	115, // 141: holdfast.v1.Backups.Stored.time:type_name -> google.protobuf.Timestamp
-	17,  // 142: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
-	37,  // 143: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
-	78,  // 144: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
-	80,  // 145: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
-	15,  // 146: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
-	11,  // 147: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
-	13,  // 148: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
-	18,  // 149: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
-	76,  // 150: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
-	79,  // 151: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
-	81,  // 152: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
-	16,  // 153: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
-	12,  // 154: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
-	14,  // 155: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
-	149, // [149:156] is the sub-list for method output_type
-	142, // [142:149] is the sub-list for method input_type
-	142, // [142:142] is the sub-list for extension type_name
-	142, // [142:142] is the sub-list for extension extendee
-	0,   // [0:142] is the sub-list for field type_name
+	58,  // 112: holdfast.v1.Backups.destinations:type_name -> holdfast.v1.Backups
+	66,  // 113: holdfast.v1.CreateVM.export:type_name -> holdfast.v1.FromExport
+	67,  // 114: holdfast.v1.FromExport.source:type_name -> holdfast.v1.ExportSource
+	71,  // 115: holdfast.v1.Import.disks:type_name -> holdfast.v1.ImportDisk
+	8,   // 116: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
+	72,  // 117: holdfast.v1.DoResponse.staged:type_name -> holdfast.v1.Staged
+	44,  // 118: holdfast.v1.DoResponse.policy_plan:type_name -> holdfast.v1.PolicyPlan
+	46,  // 119: holdfast.v1.DoResponse.placement:type_name -> holdfast.v1.Placement
+	53,  // 120: holdfast.v1.DoResponse.config:type_name -> holdfast.v1.Configuration
+	85,  // 121: holdfast.v1.DoResponse.snapshots:type_name -> holdfast.v1.SnapshotIDs
+	112, // 122: holdfast.v1.DoResponse.identities:type_name -> holdfast.v1.DoResponse.IdentitiesEntry
+	115, // 123: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
+	9,   // 124: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
+	115, // 125: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
+	77,  // 126: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
+	18,  // 127: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
+	77,  // 128: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
+	115, // 129: holdfast.v1.VMSnapshot.time:type_name -> google.protobuf.Timestamp
+	115, // 130: holdfast.v1.VMSnapshot.expires:type_name -> google.protobuf.Timestamp
+	113, // 131: holdfast.v1.VMSnapshot.missing:type_name -> holdfast.v1.VMSnapshot.MissingEntry
+	85,  // 132: holdfast.v1.DeleteSnapshot.confirmed:type_name -> holdfast.v1.SnapshotIDs
+	87,  // 133: holdfast.v1.CloneVM.as:type_name -> holdfast.v1.NewVM
+	87,  // 134: holdfast.v1.RestoreBackup.as:type_name -> holdfast.v1.NewVM
+	10,  // 135: holdfast.v1.Rollout.state:type_name -> holdfast.v1.Rollout.State
+	115, // 136: holdfast.v1.Rollout.time:type_name -> google.protobuf.Timestamp
+	114, // 137: holdfast.v1.AddLink.nics:type_name -> holdfast.v1.AddLink.NicsEntry
+	109, // 138: holdfast.v1.Policies.Settings.values:type_name -> holdfast.v1.Policies.Settings.ValuesEntry
+	105, // 139: holdfast.v1.Policies.HostsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	105, // 140: holdfast.v1.Policies.GroupsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	105, // 141: holdfast.v1.Policies.VmsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	115, // 142: holdfast.v1.Backups.Stored.time:type_name -> google.protobuf.Timestamp
+	17,  // 143: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
+	37,  // 144: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
+	78,  // 145: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
+	80,  // 146: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
+	15,  // 147: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
+	11,  // 148: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
+	13,  // 149: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
+	18,  // 150: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
+	76,  // 151: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
+	79,  // 152: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
+	81,  // 153: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
+	16,  // 154: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
+	12,  // 155: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
+	14,  // 156: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
+	150, // [150:157] is the sub-list for method output_type
+	143, // [143:150] is the sub-list for method input_type
+	143, // [143:143] is the sub-list for extension type_name
+	143, // [143:143] is the sub-list for extension extendee
+	0,   // [0:143] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_pool_proto_init() }

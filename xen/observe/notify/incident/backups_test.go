@@ -19,3 +19,14 @@ func TestOverdueBackupHidesNoOtherProblem(t *testing.T) {
 		{Kind: events.ProblemNotRedundant, Name: "the pool"}, {Kind: events.ProblemBackupOverdue, Name: "db", VM: "db"},
 	}, Assess(o))
 }
+
+func TestEachDestinationHasItsOwnProblems(t *testing.T) {
+	each := []*v1.Backups{{To: "nas", Failure: "full"}, {To: "tape"}, {To: "vault", Overdue: true}}
+	o := status.Observation{StatusResponse: &v1.StatusResponse{
+		Majority: true, Redundant: true,
+		Vms: []*v1.VM{{Name: "db", State: v1.VM_REDUNDANT, Backups: &v1.Backups{Failure: "full", Overdue: true, Destinations: each}}},
+	}}
+	assert.Equal(t, []Problem{
+		{Kind: events.ProblemBackupFailing, Name: "db to nas", VM: "db"}, {Kind: events.ProblemBackupOverdue, Name: "db to vault", VM: "db"},
+	}, Assess(o))
+}

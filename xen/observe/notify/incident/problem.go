@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/core/events"
 	"holdfast/xen/core/health"
@@ -54,11 +55,13 @@ func Assess(o status.Observation) []Problem {
 		problems = append(problems, Problem{Kind: events.ProblemNotRedundant, Name: "the pool"})
 	}
 	for _, v := range o.Vms { // these come last, because they do not explain why the pool is not redundant
-		if v.Backups.GetOverdue() {
-			problems = append(problems, Problem{Kind: events.ProblemBackupOverdue, Name: v.Name, VM: v.Name})
-		}
-		if v.Backups.GetFailure() != "" {
-			problems = append(problems, Problem{Kind: events.ProblemBackupFailing, Name: v.Name, VM: v.Name})
+		for _, b := range api.EachDestination(v.Backups) {
+			if b.Overdue {
+				problems = append(problems, Problem{Kind: events.ProblemBackupOverdue, Name: api.BackupSubject(v, b), VM: v.Name})
+			}
+			if b.Failure != "" {
+				problems = append(problems, Problem{Kind: events.ProblemBackupFailing, Name: api.BackupSubject(v, b), VM: v.Name})
+			}
 		}
 	}
 	for _, item := range o.ToDoItems {

@@ -16,7 +16,8 @@ import (
 func (m *Commands) inspectStoreBackup(ctx context.Context, r runner.Request) (runner.Planner, error) {
 	asked := r.GetStoreBackup()
 	to, err := runner.InLoop(m.node, func() string {
-		return cmp.Or(asked.GetDestination(), m.cfg.Placement.Policies().Schedule(m.node.DefinedName(m.node.FindVM(asked.GetVm()))).To)
+		schedule := m.cfg.Placement.Policies().Schedule(m.node.DefinedName(m.node.FindVM(asked.GetVm())))
+		return cmp.Or(asked.GetDestination(), cmp.Or(schedule.Destinations()...))
 	})
 	if err != nil {
 		return nil, err

@@ -61,8 +61,8 @@ func (m *Commands) surveyDestinations(ctx context.Context, edit policyEdit) dest
 			return 0
 		}
 		for _, change := range m.scheduleChanges(after) {
-			if change.redirects() {
-				chosen[change.after.To] = true
+			for _, name := range change.addedDestinations() {
+				chosen[name] = true
 			}
 		}
 		if len(chosen) == 0 {
@@ -119,7 +119,9 @@ func (m *Commands) resolvingOff(edit policyEdit, survey destinationSurvey) polic
 	}
 }
 
-func (c scheduleChange) redirects() bool { return c.after.To != "" && c.after.To != c.before.To }
+func (c scheduleChange) addedDestinations() []string {
+	return slices.DeleteFunc(c.after.Destinations(), func(name string) bool { return slices.Contains(c.before.Destinations(), name) })
+}
 
 // admitSchedules keeps a browser from deleting backups with a plan's changes to schedules, and warns of the hosts that could not follow them.
 func (m *Commands) admitSchedules(via api.Via, p *runner.Plan, after *policyfile.Policies, survey destinationSurvey) error {
@@ -128,7 +130,7 @@ func (m *Commands) admitSchedules(via api.Via, p *runner.Plan, after *policyfile
 		if c.vm == 0 {
 			continue
 		}
-		if c.after.KeepsLessThan(c.before) && backup.Read(m.node, c.vm).Last.To != "" {
+		if c.after.KeepsLessThan(c.before) && backup.Read(m.node, c.vm).HasBackups() {
 			if name := m.node.VMName(c.vm); via == api.ViaBrowser { // a browser cannot lose data
 				return runner.Refuse(model.CodeInvalid, "That would delete backups of "+name+", which the console may not do. Use the command line.", p.Command)
 			}
@@ -136,8 +138,8 @@ func (m *Commands) admitSchedules(via api.Via, p *runner.Plan, after *policyfile
 				warnings = append(warnings, "Backups that are no longer kept are deleted once the next one is stored.")
 			}
 		}
-		if c.redirects() {
-			warnings = append(warnings, m.destinationWarnings(c, survey)...)
+		for _, name := range c.addedDestinations() {
+			warnings = append(warnings, m.destinationWarnings(c.vm, name, survey)...)
 		}
 	}
 	slices.Sort(warnings)
@@ -177,18 +179,18 @@ func ScheduleEnds(vms ...string) string {
 	return events.List(vms) + " will no longer be backed up. Existing backups are kept."
 }
 
-// destinationWarnings returns why a VM's backups could not reach its new destination. Some of the sentences may be empty.
-func (m *Commands) destinationWarnings(change scheduleChange, survey destinationSurvey) (warnings []string) {
-	c := m.node.Pool().VM(change.vm)
+// destinationWarnings returns why a VM's backups could not reach a new destination. Some of the sentences may be empty.
+func (m *Commands) destinationWarnings(vm model.VMID, to string, survey destinationSurvey) (warnings []string) {
+	c := m.node.Pool().VM(vm)
 	if !backup.Possible(m.node, &c) {
 		return []string{m.node.VMName(c.VM) + " cannot be backed up, because the pool mirrors none of its disks."}
 	}
-	folder := backup.ReadPoolWide(m.node).Folders[change.after.To]
-	if known := survey.names(); folder == "" && len(survey) > 0 && survey.complete() && !slices.Contains(known, change.after.To) {
-		return []string{describeUnknownDestination(change.after.To, known)}
+	folder := backup.ReadPoolWide(m.node).Folders[to]
+	if known := survey.names(); folder == "" && len(survey) > 0 && survey.complete() && !slices.Contains(known, to) {
+		return []string{describeUnknownDestination(to, known)}
 	}
 	for host := range c.Homes.All() {
-		warnings = append(warnings, survey.lacks(host, m.node.MemberName(host), change.after.To, folder))
+		warnings = append(warnings, survey.lacks(host, m.node.MemberName(host), to, folder))
 	}
 	return warnings
 }

@@ -70,6 +70,21 @@ test("a schedule offers the destinations, and keeps one that is gone", async (t)
   assert.deepEqual(offered(), ["tape", "", "off", "syn"]);
 });
 
+test("a schedule has further destinations in a second field", async (t) => {
+  const requests = member(t);
+  const action = setSchedule({ members: [], policies: { vms: { db: { values: { "backup-to": "nas,tape,vault" } } } } }, "db");
+  assert.equal(field(action, "backup-to").value, "nas");
+  assert.equal(field(action, "backup-also-to").value, "tape,vault");
+  const sent = async (first, further) => {
+    await action.check({ "backup-to": first, "backup-also-to": further, "backup-keep": "9" });
+    return requests.at(-1).set.policy;
+  };
+  assert.deepEqual(await sent("nas", "tape,vault"), { "backup-keep": "9" });
+  assert.equal((await sent("vault", "tape,vault"))["backup-to"], "vault,tape");
+  assert.equal((await sent("nas", ""))["backup-to"], "nas");
+  assert.equal((await sent("off", "tape"))["backup-to"], "off");
+});
+
 test("the daemon gets a share's address to explain, and may create a folder", async (t) => {
   const requests = member(t);
   const action = addDestination(["/mnt"]);

@@ -12,7 +12,7 @@ export const storeBackup = (vms, destinations) => ({
   verb: "Back up",
   fields: [
     { name: "vm", label: "VM", options: vms.map(({ name }) => name) },
-    { name: "destination", label: "Destination", value: vms[0].backups?.to, options: destinations.map(({ name }) => name) },
+    { name: "destination", label: "Destination", value: vms[0].backups?.to.split(",")[0], options: destinations.map(({ name }) => name) },
   ],
   check: ({ vm, destination }) => dryRun({ storeBackup: { vm, destination } }),
 });

@@ -28,9 +28,10 @@ export function policiesOf(status, kind, name) {
  * Offers the pool's destinations. The getters run only while a dialog shows the field, so each dialog loads the list once.
  * @param {import("./fields.js").Field} field
  * @param {string} vm limits the backups that come with the list
+ * @param {string[]} words what else is offered
  * @returns {import("./fields.js").Field}
  */
-function destinationField(field, vm) {
+function destinationField(field, vm, words) {
   const listing = () => resource("destination choices", 0, () => call("Destinations/List", { vm }));
   return {
     ...field,
@@ -40,10 +41,30 @@ function destinationField(field, vm) {
     get options() {
       const names = listing().data?.destinations.map(({ name }) => name) ?? [];
       // The present value comes first and stays, so that it is still selected when the list arrives, even if that lacks it.
-      const values = new Set([field.value ?? "", "", "off", ...names]);
+      const values = new Set([field.value ?? "", "", ...words, ...names]);
       return [...values].map((value) => /** @type {[string, string]} */ ([value, value || "Not set"]));
     },
   };
+}
+
+/**
+ * Returns the two fields that stand for the list in backup-to.
+ * @param {import("./fields.js").Field} field
+ * @param {string} vm
+ */
+function destinationFields(field, vm) {
+  const [first, ...further] = field.value?.split(",") ?? [];
+  const also = { name: "backup-also-to", label: "Also back up to", value: further.join(",") };
+  return [destinationField({ ...field, value: first }, vm, ["off"]), destinationField(also, vm, [])];
+}
+
+/**
+ * Joins the values of those fields.
+ * @param {import("./dialog.js").Values} values
+ */
+function withDestinations({ "backup-to": first, "backup-also-to": further, ...values }) {
+  const names = first === "off" ? [first] : [first, ...(further?.split(",") ?? [])];
+  return { ...values, "backup-to": [...new Set(names.filter(Boolean))].join(",") };
 }
 
 /**
@@ -58,8 +79,7 @@ export function setPolicies(status, kind, name, offered = keys[kind]) {
   const isWitness = status.members.some((member) => member.name === name && member.role === "witness");
   const fields = offered
     .filter((field) => !isWitness || field.name === "site")
-    .map((field) => ({ ...field, value: current[field.name] }))
-    .map((field) => (field.name === "backup-to" ? destinationField(field, name) : field));
+    .map((field) => ({ ...field, value: current[field.name] }));
   return {
     id: "set-policies",
     command: "set",
@@ -67,8 +87,8 @@ export function setPolicies(status, kind, name, offered = keys[kind]) {
     intro: current.group && `An empty field has the value of the group ${current.group}, or else the default.`,
     verb: "Save",
     role: kind === "hosts" ? "admin" : undefined,
-    fields,
-    check: async (values) => dryRun({ set: { name, policy: changedValues(fields, values) } }),
+    fields: fields.flatMap((field) => (field.name === "backup-to" ? destinationFields(field, name) : field)),
+    check: async (values) => dryRun({ set: { name, policy: changedValues(fields, withDestinations(values)) } }),
   };
 }
 

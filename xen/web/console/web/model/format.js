@@ -91,3 +91,12 @@ export function command(...words) {
 
 /** Compares names so that vm2 comes before vm10. */
 export const byName = new Intl.Collator("en", { numeric: true }).compare;
+
+/**
+ * Returns what a schedule keeps, such as "7, 8 weekly and 12 monthly".
+ * @param {API.Backups} schedule
+ */
+export function retention({ keep, keepDaily, keepWeekly, keepMonthly }) {
+  const periods = Object.entries({ daily: keepDaily, weekly: keepWeekly, monthly: keepMonthly }).filter(([, count]) => count > 0);
+  return list([String(keep), ...periods.map(([period, count]) => `${count} ${period}`)]);
+}

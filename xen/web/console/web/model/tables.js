@@ -103,7 +103,7 @@ export const settings = {
   "start-order": {"scopes":["group","VM"],"default":"","range":"a number from 1 to 1000, or none","help":"A VM boots after those with a lower number."},
   "start-delay": {"scopes":["group","VM"],"default":"10s","range":"whole seconds up to an hour, such as 30s or 5m","help":"How long later VMs wait after this one has booted."},
   "start-timeout": {"scopes":["group","VM"],"default":"2m","range":"whole seconds up to an hour, such as 30s or 5m","help":"How long later VMs wait for this one to boot."},
-  "backup-to": {"scopes":["group","VM"],"default":"off","range":"the name of a destination, or off","help":"The destination of scheduled backups. The command backups lists them, and destination add defines one."},
+  "backup-to": {"scopes":["group","VM"],"default":"off","range":"the name of a destination, up to four with commas between them, or off","help":"The destinations of scheduled backups. The command backups lists them, and destination add defines one."},
   "backup-every": {"scopes":["group","VM"],"default":"24h","range":"a time from 10s to 24h, or whole days up to 30d, such as 7d","help":"The time between backups. Weeks begin on Sunday."},
   "backup-at": {"scopes":["group","VM"],"default":"02:00","range":"a time of day such as 07:00","help":"When a day's first backup is made, in the pool's time-zone."},
   "backup-keep": {"scopes":["group","VM"],"default":"7","range":"a number from 1 to 1000","help":"How many backups are kept. An extra one, as after a change of backup-to, does not make a regular one expire sooner."},

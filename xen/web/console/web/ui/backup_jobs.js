@@ -3,7 +3,7 @@
 import { actionButton } from "../actions/dialog.js";
 import { setSchedule } from "../actions/policies.js";
 import { h } from "../core/dom.js";
-import { byName, duration, moment } from "../model/format.js";
+import { byName, duration, moment, retention } from "../model/format.js";
 import { urgency } from "../model/states.js";
 import { badge, card, none, progress, table, vmLink } from "./parts.js";
 
@@ -25,25 +25,36 @@ function jobState(backups) {
  */
 export function jobsCard(vms, status) {
   const rank = (/** @type {API.VM} */ vm) => urgency.indexOf(jobState(vm.backups).tone);
-  const rows = vms.toSorted((a, b) => rank(a) - rank(b) || byName(a.name, b.name)).map((vm) => row(vm, status));
+  const rows = vms.toSorted((a, b) => rank(a) - rank(b) || byName(a.name, b.name)).flatMap((vm) => rowsOf(vm, status));
   return card("Jobs", null, table("Backup jobs", ["VM", "State", "Schedule", "Last", "Next", ""], rows));
 }
 
 /**
+ * A VM has a row for each destination.
  * @param {API.VM} vm
  * @param {API.StatusResponse} status
  */
-function row({ name, backups }, status) {
-  const { to, everySeconds = 0, keep, last, next, percent, failure } = backups ?? {};
+function rowsOf({ name, backups }, status) {
+  return (backups?.destinations?.length ? backups.destinations : [backups]).map((single, i) => row(name, single, i, status));
+}
+
+/**
+ * @param {string} name of the VM
+ * @param {API.Backups | undefined} backups
+ * @param {number} index among the VM's rows
+ * @param {API.StatusResponse} status
+ */
+function row(name, backups, index, status) {
+  const { to, everySeconds = 0, last, next, percent, failure } = backups ?? {};
   const nextTime = next ? moment(next) : "Due now";
   const upcoming = percent === undefined ? nextTime : progress(`Backup of ${name}`, percent);
   return {
-    key: name,
+    key: `${name}/${index}`,
     attributes: { "data-job": name },
     cells: [
       vmLink(name),
       h("div", null, badge(jobState(backups)), failure && h("p.sub", null, `Cannot store in ${failure}.`)),
-      to ? `Every ${duration(1000 * everySeconds)} to ${to}, keeping ${keep}` : none(),
+      backups?.to ? `Every ${duration(1000 * everySeconds)} to ${to}, keeping ${retention(backups)}` : none(),
       last ? moment(last.time) : none(),
       to ? upcoming : none(),
       actionButton(setSchedule(status, name), to ? "Edit" : "Schedule", { class: "quiet" }),
