@@ -293,6 +293,10 @@ func (p *parts) openManagement(cfg *Config) {
 		Write: func(ctx context.Context, vm string, to io.Writer, progress func(uint32)) (time.Time, error) {
 			return p.manager.WriteBackup(ctx, vm, to, progress)
 		},
+		Snapshots: p.snapshots,
+		Snapshot: func(ctx context.Context, vm string, progress func(uint32)) (snapshots.Entry, error) {
+			return p.manager.TakeScheduledSnapshot(ctx, vm, progress)
+		},
 		ImageUse: func(id model.VMID) (taken, read time.Time) {
 			if vm := p.guests.Find(id); vm != nil && vm.Volume() != nil {
 				return vm.Volume().ImageUse()

@@ -51,6 +51,8 @@ func (a *asking) printSnapshots(vms []*v1.VM) int {
 			expires, hosts := "never", cmp.Or(strings.Join(s.Hosts, ", "), "NO HOST")
 			if s.Expires != nil {
 				expires = units.Time(s.Expires.AsTime())
+			} else if s.Scheduled {
+				expires = "by snapshot-keep"
 			}
 			note := s.Note
 			if s.Frozen {
@@ -65,6 +67,19 @@ func (a *asking) printSnapshots(vms []*v1.VM) int {
 	a.table(rows)
 	a.table(missing)
 	return len(rows) - 1
+}
+
+// printSnapshotSchedule prints that of a VM, if it has one.
+func (a *asking) printSnapshotSchedule(v *v1.VM) {
+	b := v.SnapshotSchedule
+	if b == nil {
+		return
+	}
+	schedule, keep, next := scheduleCells(b)
+	a.table([][]string{{"SNAPSHOT SCHEDULE", "KEEP", "NEXT"}, {schedule, keep, next}})
+	if b.Failure != "" {
+		fmt.Fprintf(a.Out, "\nIts snapshot cannot be taken on %s.\n", b.Failure)
+	}
 }
 
 // printSnapshotSpace prints the space of the hosts on which snapshots or clones take or reserve some.

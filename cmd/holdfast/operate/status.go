@@ -204,6 +204,7 @@ func (a *asking) print(s *v1.StatusResponse, whole bool) {
 		}
 		a.printRecovery(s.Vms[0])
 		a.printBackups(s.Vms[0])
+		a.printSnapshotSchedule(s.Vms[0])
 		a.printSnapshots(s.Vms)
 		a.printMigration(s.Vms[0])
 		a.printCheckpointMethod(s.Vms[0])

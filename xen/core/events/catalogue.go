@@ -220,6 +220,13 @@ var (
 	SnapshotMissing = define("snapshot-missing", Warning, "{member} lacks the snapshot {snapshot} of {vm}: {reason}.").clearedBy("snapshot-stored", "forgotten")
 	SnapshotExpired = define("snapshot-expired", Normal, "The snapshot {snapshot} of {vm} has expired, and is deleted.").copied()
 
+	SnapshotTaken       = define("snapshot-taken", Detail, "{host} has taken a scheduled snapshot of {vm}.")
+	SnapshotPruned      = define("snapshot-pruned", Detail, "The scheduled snapshot {snapshot} of {vm} is no longer kept, and is deleted.")
+	SnapshotInterrupted = define("snapshot-interrupted", Normal, "The scheduled snapshot of {vm} was interrupted, and will be repeated: {reason}.")
+	SnapshotNotTaken    = define("snapshot-not-taken", Warning, "{host} could not take a scheduled snapshot of {vm}: {reason}. It is retried.").clearedBy("snapshot-taken", "forgotten").reportedAs(ProblemSnapshotFailing)
+	SnapshotOverdue     = define("snapshot-overdue", Warning, "The scheduled snapshot of {vm} is overdue.").clearedBy("snapshot-taken", "forgotten").reportedAs(ProblemSnapshotOverdue)
+	SnapshotPruneFailed = define("snapshot-prune-failed", Warning, "{host} could not delete old snapshots of {vm}: {reason}. It tries again after the next one.").alerting()
+
 	SnapshotDamaged  = define("snapshot-damaged", Warning, "The snapshot {snapshot} of {vm} is not intact on {member}: {reason}.").clearedBy("snapshot-stored", "forgotten")
 	SnapshotRepaired = define("snapshot-repaired", Warning, "Bad blocks in the snapshot {snapshot} of {vm} on {member} were repaired from another host: {count}. If this happens again, replace the disk.")
 )
@@ -332,6 +339,8 @@ var (
 	ProblemRecoveryLate    = problem("recovery-late", Warning, "the recovery copy of %s is late", "the recovery copies of %s are late", "the copy is within its target")
 	ProblemBackupFailing   = problem("backup-failing", Warning, "the backup of %s fails", "the backups of %s fail", "a backup is stored, or the schedule is turned off")
 	ProblemBackupOverdue   = problem("backup-overdue", Warning, "the backup of %s is overdue", "the backups of %s are overdue", "a backup is stored, or the schedule is turned off")
+	ProblemSnapshotFailing = problem("snapshot-failing", Warning, "the snapshot of %s fails", "the snapshots of %s fail", "one is taken, or the schedule is turned off")
+	ProblemSnapshotOverdue = problem("snapshot-overdue", Warning, "the snapshot of %s is overdue", "the snapshots of %s are overdue", "one is taken, or the schedule is turned off")
 	ProblemPoweredDown     = problem("powered-down", Warning, "%s is still powered down", "%s are still powered down", "the hosts have booted, or the power-down is cancelled")
 	ProblemStartOrder      = problem("start-order", Warning, "%s still waits in the start order", "%s still wait in the start order", "the VM's turn has come, or it is switched off")
 	ProblemMaintenance     = problem("maintenance", Warning, "%s is still in maintenance", "%s are still in maintenance", "an operator has run `holdfast resume`")

@@ -87,6 +87,7 @@ var definitions = []struct {
 		{"holdfast_vm_destination_overdue", "gauge", "vm destination", "The same for one destination"},
 		{"holdfast_vm_destination_failing", "gauge", "vm destination", "1 if the last attempt at a scheduled backup there has failed"},
 		{"holdfast_vm_destination_backup_timestamp_seconds", "gauge", "vm destination", "The point in time of the newest scheduled backup there"},
+		{"holdfast_vm_snapshot_overdue", "gauge", "vm", "1 if a VM has had no scheduled snapshot for one and a half intervals"},
 		{"holdfast_vm_restores_total", "counter", "vm result", "Restores on this host, `done` or `failed`"},
 		{"holdfast_imports_total", "counter", "result", "VMs imported to or created on this host, `done` or `abandoned`"},
 		{"holdfast_vm_recovery_point_age_seconds", "gauge", "vm host",

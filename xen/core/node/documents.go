@@ -39,6 +39,7 @@ const (
 	DocumentBackups          = 13
 	DocumentSnapshots        = 14
 	DocumentClock            = 15
+	DocumentSnapshotSchedule = 20
 
 	// Of the pool.
 	DocumentInvitations      = 2

@@ -118,6 +118,8 @@ var (
 	SnapshotDamaged = define("SNAPSHOT_DAMAGED", "A snapshot of {vm} has bad blocks on {member}, which are not repaired yet.")
 	SnapshotDiffers = define("SNAPSHOT_DIFFERS", "A snapshot of {vm} differs between {member} and another host, and no checksum says which is right.")
 	SnapshotLost    = define("SNAPSHOT_LOST", "No host has a snapshot of {vm} that the pool lists.").resolvedBy("snapshot delete {vm} NAME")
+	SnapshotFailing = define("SNAPSHOT_FAILING", "The scheduled snapshot of {vm} cannot be taken.")
+	SnapshotOverdue = define("SNAPSHOT_OVERDUE", "The scheduled snapshot of {vm} is overdue.")
 	SnapshotUnused  = define("SNAPSHOT_UNUSED", "{member} has a snapshot of an earlier {vm}, which the pool no longer has.")
 )
 

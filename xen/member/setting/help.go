@@ -31,6 +31,10 @@ func Help(scopes Scope) string {
 			text += " Default: " + s.Default + "."
 		}
 		line := fmt.Sprintf("  %-*s", indent-2, s.Name)
+		if len(line) > indent { // the name has a line of its own
+			b.WriteString("\n" + line)
+			line = strings.Repeat(" ", indent)
+		}
 		for word := range strings.FieldsSeq(text) {
 			if len(line)+len(word) >= width {
 				b.WriteString("\n" + line)

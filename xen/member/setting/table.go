@@ -1,5 +1,11 @@
 package setting
 
+// MaxScheduledSnapshots bounds the sum of snapshot-keep and its relatives. A VM can have two more: the one that is taken before the
+// oldest is deleted, and one that a failover has repeated.
+const MaxScheduledSnapshots = 30
+
+var snapshotPeriods = count(0, MaxScheduledSnapshots)
+
 // Table has every setting, in the order of the help and of a policy file.
 var Table = []Setting{
 	{Name: "failure-detection", Scope: Pool, Type: milliseconds(200, 2000, ""), Default: "2000ms", Field: "failure_detection_ms",
@@ -35,7 +41,7 @@ var Table = []Setting{
 		Help: "How long maintenance or a resync may last before it is reported."},
 	{Name: "report.at", Scope: Pool, Type: timeOfDay.orOff(), Default: "07:00", Help: "When the daily report is sent."},
 	{Name: "time-zone", Scope: Pool, Type: zone, Default: "local",
-		Help: "The zone of report.at, backup-at and the times in messages, where local is that of the member that acts."},
+		Help: "The zone of report.at, backup-at, snapshot-at and the times in messages, where local is that of the member that acts."},
 
 	{Name: "remote.enabled", Scope: Pool, Type: onOff, Default: "off",
 		Help: "Whether members serve the console and the API to other machines."},
@@ -72,8 +78,17 @@ var Table = []Setting{
 	{Name: "backup-keep-daily", Scope: Group | VM, Type: count(0, 1000), Default: "0", Help: "For how many days the last backup is kept too."},
 	{Name: "backup-keep-weekly", Scope: Group | VM, Type: count(0, 1000), Default: "0", Help: "For how many weeks the last backup is kept too."},
 	{Name: "backup-keep-monthly", Scope: Group | VM, Type: count(0, 1000), Default: "0", Help: "For how many months the last backup is kept too."},
+	{Name: "snapshot-every", Scope: Group | VM, Type: interval.orOff(), Default: "off", Help: "The time between scheduled snapshots."},
+	{Name: "snapshot-at", Scope: Group | VM, Type: timeOfDay, Default: "00:00", Help: "When a day's first snapshot is taken."},
+	{Name: "snapshot-keep", Scope: Group | VM, Type: count(1, MaxScheduledSnapshots), Default: "7", Help: "How many scheduled snapshots are kept."},
+	{Name: "snapshot-keep-daily", Scope: Group | VM, Type: snapshotPeriods, Default: "0",
+		Help: "For how many days the last snapshot is kept too."},
+	{Name: "snapshot-keep-weekly", Scope: Group | VM, Type: snapshotPeriods, Default: "0",
+		Help: "For how many weeks the last snapshot is kept too."},
+	{Name: "snapshot-keep-monthly", Scope: Group | VM, Type: snapshotPeriods, Default: "0",
+		Help: "For how many months the last snapshot is kept too."},
 	{Name: "snapshot-expiry", Scope: Group | VM, Type: duration("10s", "3650d").orOff(), Default: "off",
-		Help: "How long a new snapshot is kept before it is deleted automatically. A change does not affect existing snapshots, " +
+		Help: "How long a new snapshot is kept before it is deleted automatically. A change does not affect existing or scheduled snapshots, " +
 			"and only an admin may shorten it."},
 	{Name: "shutdown-timeout", Scope: Group | VM, Type: duration("1s", "24h"),
 		Help: "How long the guest may take to shut down before it is powered off. Unless this is set, there is no limit. A " +

@@ -127,8 +127,11 @@ func (g gauges) recovery(v *v1.VM) {
 	g.set(float64(r.TargetMs)/1000, "holdfast_vm_recovery_point_target_seconds", labels...)
 }
 
-// backups reports a VM's scheduled backups.
+// backups reports a VM's scheduled backups and snapshots.
 func (g gauges) backups(v *v1.VM) {
+	if s := v.SnapshotSchedule; s != nil {
+		g.flag(s.Overdue, "holdfast_vm_snapshot_overdue", v.Name)
+	}
 	if b := v.Backups; b.GetTo() != "" {
 		g.flag(b.Overdue, "holdfast_vm_backup_overdue", v.Name)
 	}

@@ -3,6 +3,7 @@ package status
 import (
 	"fmt"
 	"strings"
+	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -12,6 +13,8 @@ import (
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/core/node"
 	"holdfast/xen/core/todo"
+	"holdfast/xen/pool/backup"
+	"holdfast/xen/pool/settings"
 	"holdfast/xen/pool/snapshots"
 )
 
@@ -48,7 +51,7 @@ func (w *view) withoutReplaced(hosts model.NodeSet) model.NodeSet {
 func (w *view) addSnapshot(v *v1.VM, c *pool.Config, e *snapshots.Entry) {
 	s := &v1.VMSnapshot{
 		Id: e.ID, Name: e.Name, Note: e.Note, Author: e.Author, Time: timestamppb.New(e.Time), Running: e.Running, Bytes: uint64(e.Bytes),
-		Frozen: e.Frozen, Hosts: w.node.MemberNames(e.Intact()), Missing: map[string]string{},
+		Frozen: e.Frozen, Hosts: w.node.MemberNames(e.Intact()), Missing: map[string]string{}, Scheduled: e.IsScheduled(),
 	}
 	if !e.Expires.IsZero() {
 		s.Expires = timestamppb.New(e.Expires)
@@ -86,4 +89,33 @@ func (w *view) addSnapshotFault(vm string, e *snapshots.Entry, holder model.Node
 	}
 	text := fmt.Sprintf("the snapshot %s of %s is not intact on %s: %s. %s", e.Name, vm, host, e.Fault(holder), advice)
 	w.toDo = append(w.toDo, kind.Item(vm, host, text))
+}
+
+// addSnapshotSchedule describes that of a VM, if it has one.
+func (w *view) addSnapshotSchedule(v *v1.VM, c *pool.Config) {
+	s := w.cfg.Placement.Policies().SnapshotSchedule(w.node.DefinedName(c.VM))
+	if s.To == "" {
+		return
+	}
+	b := w.describeStanding(backup.ReadSnapshots(w.node, c.VM), s, time.Now().In(settings.Read(w.node).Zone))
+	b.To, b.Percent = "", nil // only its operation has that on every member
+	if b.Last != nil {
+		b.Last.To = ""
+	}
+	v.SnapshotSchedule = b
+}
+
+// snapshotSchedulesToDo returns the items for scheduled snapshots that are not taken.
+func snapshotSchedulesToDo(vms []*v1.VM) (items []todo.Item) {
+	for _, v := range vms {
+		switch b := v.SnapshotSchedule; {
+		case b.GetFailure() != "":
+			text := fmt.Sprintf("the scheduled snapshot of %s cannot be taken on %s. It is retried.", v.Name, b.Failure)
+			items = append(items, todo.SnapshotFailing.Item(v.Name, "", text))
+		case b.GetOverdue():
+			text := fmt.Sprintf("the scheduled snapshot of %s is overdue. Check the events of %s, and whether a backup is reading the VM.", v.Name, v.RunsOn)
+			items = append(items, todo.SnapshotOverdue.Item(v.Name, "", text))
+		}
+	}
+	return items
 }

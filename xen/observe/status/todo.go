@@ -56,7 +56,7 @@ func (w *view) poolToDo(s *v1.StatusResponse) []todo.Item {
 		text := "the pool has no witness, so neither host can continue without the other. Add one: holdfast invite witness NAME"
 		items = append(items, todo.NoWitness.Item("", "", text))
 	}
-	return slices.Concat(items, w.cfg.Cluster.ToDo(), w.cfg.Inventory.ToDo(), copies.ToDo(w.node), w.backupsToDo(s.Vms))
+	return slices.Concat(items, w.cfg.Cluster.ToDo(), w.cfg.Inventory.ToDo(), copies.ToDo(w.node), w.backupsToDo(s.Vms), snapshotSchedulesToDo(s.Vms))
 }
 
 // deadlockToDo says how to get out of a pool in which too many voters have lost a part of their log.

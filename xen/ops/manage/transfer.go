@@ -12,9 +12,11 @@ import (
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/api/refusal"
+	"holdfast/xen/disk/view"
 	"holdfast/xen/ops/manage/backups"
 	"holdfast/xen/ops/manage/runner"
 	"holdfast/xen/pool/backup"
+	"holdfast/xen/pool/snapshots"
 )
 
 var _ api.Transferer = (*Manager)(nil)
@@ -53,10 +55,25 @@ func (m *Manager) WriteBackup(ctx context.Context, vm string, to io.Writer, prog
 	if err == nil {
 		instant, err = m.backups.WriteBackup(ctx, r, p, to, progress)
 	}
-	if refusal, is := errors.AsType[runner.AnswerError](err); is && slices.Contains(passing, refusal.Answer.Code) {
-		return instant, fmt.Errorf("%w: %s", backup.ErrNotNow, refusal.Answer.Text)
-	} else if err != nil {
-		return instant, errors.New(backups.ExplainBackupFailure(ctx, err, nil))
+	return instant, explainToSchedule(ctx, err)
+}
+
+// TakeScheduledSnapshot is backup.Config.Snapshot.
+func (m *Manager) TakeScheduledSnapshot(ctx context.Context, vm string, progress func(percent uint32)) (snapshots.Entry, error) {
+	e, err := m.backups.TakeScheduledSnapshot(ctx, vm, progress)
+	if errors.Is(err, view.ErrFull) {
+		return e, errors.New("there was no space for the data that the VM overwrote meanwhile")
 	}
-	return instant, nil
+	return e, explainToSchedule(ctx, err)
+}
+
+// explainToSchedule words a failure, and marks one that ends by itself with backup.ErrNotNow.
+func explainToSchedule(ctx context.Context, err error) error {
+	switch refusal, is := errors.AsType[runner.AnswerError](err); {
+	case err == nil || errors.Is(err, backup.ErrNotNow):
+		return err
+	case is && slices.Contains(passing, refusal.Answer.Code):
+		return fmt.Errorf("%w: %s", backup.ErrNotNow, refusal.Answer.Text)
+	}
+	return errors.New(backups.ExplainBackupFailure(ctx, err, nil))
 }

@@ -52,6 +52,8 @@ const (
 	StartReplaced Command = "start_replaced"
 	// BeginLifetime lets the time run after which the snapshot from before a revert expires.
 	BeginLifetime Command = "begin_lifetime"
+	// FollowSnapshotSchedule takes a scheduled snapshot, or deletes old ones.
+	FollowSnapshotSchedule Command = "follow_snapshot_schedule"
 	// Balance moves a VM's second copy to even out the hosts' load.
 	Balance Command = "balance"
 )
@@ -129,6 +131,8 @@ var table = map[Command]row{
 	Replace:           {wait: Restarting, refuse: Keeping | Writing | PoweringDown}, // maintain waits for it, and so cannot be in its way
 	StartReplaced:     {wait: PoweringDown},
 	BeginLifetime:     {wait: replacing | Resyncing},
+
+	FollowSnapshotSchedule: {wait: Staging | replacing}, // a revert needs its snapshot, and the volume's image for the present disks
 
 	// Recovery copies. Each change is a new generation of the VM. The decision for a restore outlasts only one, unless its job renews it.
 	"add_recovery":    {refuse: Stalled},

@@ -1,4 +1,4 @@
-// Package backup stores the backups that schedules and operators ask for, and finds them again.
+// Package backup stores the backups that schedules and operators ask for, and finds them again. It also follows the schedules for snapshots.
 //
 //	policies ──► due? ──► Config.Write ──► folder or command ──► evidence ──► Record in the log ──► delete old backups
 //

@@ -4,15 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"holdfast/engine/model"
-	"holdfast/xen/api"
-	"holdfast/xen/base/units"
 	"holdfast/xen/core/events"
 	"holdfast/xen/pool/operations"
 	"holdfast/xen/pool/policyfile"
@@ -26,7 +23,7 @@ var errRescheduled = errors.New("its schedule has changed")
 
 var errGone = errors.New("the VM is gone")
 
-// job is one attempt at a backup. It runs outside the loop, as do all functions of this file.
+// job is one attempt at a backup or snapshot. It runs outside the loop, as do all functions of this file.
 type job struct {
 	series
 	number model.VMID
@@ -71,7 +68,7 @@ func (s *Scheduler) attempt(j *job) {
 			}
 		})
 	}
-	stored, err := callDestination(j, func() (result, error) { return s.store(j) })
+	stored, err := callDestination(j, func() (result, error) { return s.produce(j) })
 	switch {
 	case s.node.Context().Err() != nil:
 	case err == nil:
@@ -93,9 +90,7 @@ func (s *Scheduler) attempt(j *job) {
 func (s *Scheduler) beginOperation(j *job) *operations.Record {
 	record := j.retried
 	if record == nil || !record.Retry() {
-		record = s.cfg.Operations.Begin(operations.Spec{
-			Command: "backup", Action: "back up " + j.vm + " to " + j.To, Author: "schedule", VM: j.vm, Role: api.Admin,
-		})
+		record = s.cfg.Operations.Begin(j.spec())
 	}
 	ctx := record.Cancellable(j.ctx)
 	context.AfterFunc(ctx, func() { j.cancel(context.Cause(ctx)) })
@@ -158,8 +153,7 @@ func (s *Scheduler) store(j *job) (r result, err error) {
 }
 
 func (s *Scheduler) succeeded(j *job, stored result) {
-	text := fmt.Sprintf("Backed up %s to %s: %s.", j.vm, j.To, units.Size(stored.bytes))
-	defer j.operation().Succeed(text)
+	defer j.operation().Succeed(j.successText(stored))
 
 	var schedule policyfile.Schedule
 	var notPruned string
@@ -174,14 +168,13 @@ func (s *Scheduler) succeeded(j *job, stored result) {
 			r.rememberMount(stored.mount)
 		}
 		j.state.failures, j.state.percent = 0, nil
-		schedule = s.cfg.Placement.Policies().Schedule(s.node.DefinedName(j.number))
+		schedule = j.kind().schedule(s.cfg.Placement.Policies(), s.node.DefinedName(j.number))
 		notPruned = at.NotPruned
 	})
 	if !recorded {
 		return
 	}
-	s.cfg.Metrics.Backup(j.vm, true, stored.instant)
-	s.cfg.Events.Say(events.BackupStored, j.vm, "", j.host, units.Time(stored.instant), j.To, units.Size(stored.bytes))
+	s.reportSuccess(j, stored)
 	if slices.Contains(schedule.Each(), j.Schedule) { // otherwise more may have to be kept now
 		s.prune(j, stored, notPruned)
 	}
@@ -190,7 +183,9 @@ func (s *Scheduler) succeeded(j *job, stored result) {
 // prune deletes the backups that a new one replaces. recorded is the present Standing.NotPruned.
 func (s *Scheduler) prune(j *job, stored result, recorded string) {
 	err := stored.doubt
-	if err == nil {
+	if j.isSnapshot() {
+		err = s.cfg.Snapshots.Prune(j.ctx, j.number, j.Schedule, stored.instant.In(j.zone))
+	} else if err == nil {
 		_, err = callDestination(j, func() (struct{}, error) {
 			return struct{}{}, stored.destination.prune(j.ctx, j.series, stored.instant.In(j.zone))
 		})
@@ -201,8 +196,8 @@ func (s *Scheduler) prune(j *job, stored result, recorded string) {
 	failure := ""
 	if err != nil {
 		reason := strings.TrimSuffix(events.Reason(err), ".")
-		failure = fmt.Sprintf("%s on %s: %s", j.To, j.host, reason)
-		s.cfg.Events.Say(events.BackupPruneFailed, j.vm, "", j.host, j.To, reason)
+		failure = j.problem(reason)
+		s.reportNotPruned(j, reason)
 	}
 	if failure != recorded {
 		s.update(j, func(r *Record) { r.At(j.To).NotPruned = failure })
@@ -215,7 +210,7 @@ func (s *Scheduler) cancelled(j *job) {
 	if rescheduled {
 		j.operation().Cancel(errRescheduled.Error())
 	}
-	j.operation().Fail("The backup of " + j.vm + " was cancelled.")
+	j.operation().Fail(j.subject() + " was cancelled.")
 	if !rescheduled {
 		s.update(j, func(r *Record) { r.At(j.To).NoRetry = Attempt{Time: time.Now().UTC(), To: j.To} })
 	}
@@ -225,7 +220,9 @@ func (s *Scheduler) cancelled(j *job) {
 // kind of failure is recorded only if it repeats.
 func (s *Scheduler) failed(j *job, attempt result, err error) {
 	_, unproven := errors.AsType[unprovenError](err)
-	s.cfg.Metrics.Backup(j.vm, false, time.Time{})
+	if !j.isSnapshot() {
+		s.cfg.Metrics.Backup(j.vm, false, time.Time{})
+	}
 	var failures int
 	if s.node.Do(func() {
 		j.state.failed = nil
@@ -239,15 +236,15 @@ func (s *Scheduler) failed(j *job, attempt result, err error) {
 		return
 	}
 	reason := strings.TrimSuffix(events.Reason(err), ".")
-	defer j.operation().Fail(fmt.Sprintf("The backup of %s was not stored in %s: %s.", j.vm, j.To, reason))
-	if !attempt.byDestination && failures == 1 {
-		s.cfg.Events.Say(events.BackupInterrupted, j.vm, "", reason)
+	defer j.operation().Fail(j.failureText(reason))
+	interrupted := !attempt.byDestination && failures == 1
+	s.reportFailure(j, reason, interrupted)
+	if interrupted {
 		return
 	}
-	s.cfg.Events.Say(events.BackupNotStored, j.vm, "", j.host, j.To, reason)
 	s.update(j, func(r *Record) {
 		if at := r.At(j.To); !at.Since.IsZero() && at.Last.Time.Equal(j.last) { // or it is off, or the VM's next host has made the backup
-			at.Failure = fmt.Sprintf("%s on %s: %s", j.To, j.host, reason)
+			at.Failure = j.problem(reason)
 			if unproven {
 				at.NoRetry = Attempt{Time: attempt.instant.UTC(), To: j.To}
 			}
@@ -260,12 +257,12 @@ func (s *Scheduler) failed(j *job, attempt result, err error) {
 func (s *Scheduler) update(j *job, change func(*Record)) bool {
 	for {
 		err := s.node.Rewrite(s.node.Context(), func() (model.Command, error) {
-			r := Read(s.node, j.number)
+			r := j.kind().read(s.node, j.number)
 			if r.ID != j.id {
 				return model.Command{}, errGone
 			}
 			change(&r)
-			return s.node.Write(recordKey(j.number), r), nil
+			return s.node.Write(j.kind().key(j.number), r), nil
 		})
 		if err == nil || errors.Is(err, errGone) || !s.node.Sleep(checkInterval) {
 			return err == nil

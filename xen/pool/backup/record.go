@@ -13,7 +13,7 @@ import (
 	"holdfast/xen/pool/policyfile"
 )
 
-// Record is a VM's document about its scheduled backups.
+// Record is a VM's document about its scheduled backups, or about its scheduled snapshots.
 type Record struct {
 	// ID is random, and marks the backups of this VM. Another VM of the same name, here or in another pool, has another one.
 	ID string `json:"id"`
@@ -21,7 +21,7 @@ type Record struct {
 	// drops Further, after which their backups are due at once.
 	Standing
 	Further []Standing `json:"further,omitempty"`
-	// HadBackups says that there are some, although the record may no longer have their destination.
+	// HadBackups says that there are some, although the record no longer has their destination.
 	HadBackups bool `json:"hadBackups,omitempty"`
 	// Mounts are those of the folders that were used last, the oldest first.
 	Mounts []Mount `json:"mounts,omitempty"`
@@ -66,10 +66,7 @@ func recordKey(vm model.VMID) model.DocumentKey {
 }
 
 // Read returns a VM's record, which is zero if the VM has never had a schedule.
-func Read(n node.Documents, vm model.VMID) (r Record) {
-	n.Read(recordKey(vm), &r)
-	return r
-}
+func Read(n node.Documents, vm model.VMID) Record { return ofBackups.read(n, vm) }
 
 func (r Record) standings() []Standing { return append([]Standing{r.Standing}, r.Further...) }
 
@@ -96,9 +93,6 @@ func (r Record) HasBackups() bool {
 // Following returns the record with a standing for each destination of a schedule, and whether that is a change.
 func (r Record) Following(s policyfile.Schedule, now time.Time) (_ Record, changed bool) {
 	before, names := r, s.Destinations()
-	if len(r.Further) > 0 {
-		r.HadBackups = r.HasBackups()
-	}
 	if len(names) == 0 {
 		r.Standing, r.Further = Standing{Last: r.Last, Verified: r.Verified}, nil
 	} else {
@@ -109,7 +103,10 @@ func (r Record) Following(s policyfile.Schedule, now time.Time) (_ Record, chang
 		standings := r.standingsOf(names, now)
 		r.Standing, r.Further = standings[0], standings[1:]
 	}
-	return r, r.HadBackups != before.HadBackups || !slices.Equal(r.standings(), before.standings())
+	if before.HasBackups() && !r.HasBackups() {
+		r.HadBackups = true
+	}
+	return r, !slices.Equal(r.standings(), before.standings())
 }
 
 // standingsOf returns those of some destinations. One that replaces the first takes over its standing, so that a backup stays overdue

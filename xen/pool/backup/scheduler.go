@@ -17,6 +17,7 @@ import (
 	"holdfast/xen/pool/placement"
 	"holdfast/xen/pool/policyfile"
 	"holdfast/xen/pool/settings"
+	"holdfast/xen/pool/snapshots"
 )
 
 const (
@@ -49,6 +50,9 @@ type Config struct {
 	Destinations *Registry
 	// Write writes a backup of a VM on this host, and returns its instant. It is called outside the loop.
 	Write func(ctx context.Context, vm string, to io.Writer, progress func(percent uint32)) (time.Time, error)
+	// Snapshot is like Write, for a scheduled snapshot. Snapshots deletes the old ones.
+	Snapshot  func(ctx context.Context, vm string, progress func(percent uint32)) (snapshots.Entry, error)
+	Snapshots *snapshots.Keeper
 	// ImageUse returns when the present image of a VM's disks on this host was taken, and last read. Both are zero if there is none.
 	ImageUse func(model.VMID) (taken, read time.Time)
 }
@@ -129,23 +133,14 @@ func (s *Scheduler) check() (commands []model.Command) {
 	s.states = map[stateKey]*state{}
 	var due []*job
 	for _, c := range n.VMs() {
-		schedule := s.cfg.Placement.Policies().Schedule(n.DefinedName(c.VM))
-		r, changed := Read(n, c.VM).Following(schedule, now)
-		if changed {
-			commands = append(commands, n.Write(recordKey(c.VM), r))
-		}
-		for _, single := range schedule.Each() {
-			key, standing := stateKey{r.ID, single.To}, r.At(single.To)
-			v := before[key]
-			if v == nil || v.outdatedBy(single) {
-				v = &state{schedule: single}
-			}
-			s.states[key] = v
-			s.announceOverdue(c.VM, v, standing, now)
-			isDue := v.running == nil && !now.Before(v.retryAt) && !now.Before(standing.Next(single, now))
-			if isDue && !changed && s.isHost(&c) {
-				backups := series{Schedule: single, pool: s.cfg.Pool, vm: n.VMName(c.VM), id: r.ID}
-				due = append(due, &job{series: backups, number: c.VM, last: standing.Last.Time, state: v})
+		for _, k := range []kind{ofSnapshots, ofBackups} {
+			schedule := k.schedule(s.cfg.Placement.Policies(), n.DefinedName(c.VM))
+			r, changed := k.read(n, c.VM).Following(schedule, now)
+			jobs := s.follow(c.VM, r, schedule, before, now)
+			if changed { // a job needs the record in the log
+				commands = append(commands, n.Write(k.key(c.VM), r))
+			} else if len(jobs) > 0 && s.isHost(&c) {
+				due = append(due, jobs...)
 			}
 		}
 	}
@@ -158,17 +153,26 @@ func (s *Scheduler) check() (commands []model.Command) {
 	return commands
 }
 
-// announceOverdue adds an event when a backup has become overdue.
-func (s *Scheduler) announceOverdue(vm model.VMID, v *state, standing *Standing, now time.Time) {
-	overdue := standing.Overdue(v.schedule, now)
-	switch {
-	case !overdue || v.overdue:
-	case standing.To == "":
-		s.cfg.Events.Say(events.BackupOverdue, s.node.VMName(vm), "")
-	default:
-		s.cfg.Events.Say(events.BackupOverdueIn, s.node.VMName(vm), "", standing.To)
+// follow carries the states of a schedule over from the last check, announces what has become overdue, and returns the jobs that are due.
+func (s *Scheduler) follow(vm model.VMID, r Record, schedule policyfile.Schedule, before map[stateKey]*state, now time.Time) (due []*job) {
+	for _, single := range schedule.Each() {
+		name, key, standing := s.node.VMName(vm), stateKey{r.ID, single.To}, r.At(single.To)
+		v := before[key]
+		if v == nil || v.outdatedBy(single) {
+			v = &state{schedule: single}
+		}
+		s.states[key] = v
+		overdue := standing.Overdue(single, now)
+		if overdue && !v.overdue {
+			s.reportOverdue(name, single, standing)
+		}
+		v.overdue = overdue
+		if v.running == nil && !now.Before(v.retryAt) && !now.Before(standing.Next(single, now)) {
+			backups := series{Schedule: single, pool: s.cfg.Pool, vm: name, id: r.ID}
+			due = append(due, &job{series: backups, number: vm, last: standing.Last.Time, state: v})
+		}
 	}
-	v.overdue = overdue
+	return due
 }
 
 // begin begins those of some jobs whose destination and VM are free, in the order in which they have had their last turn.
@@ -199,7 +203,7 @@ func (s *Scheduler) begin(due []*job, now time.Time) {
 func (s *Scheduler) cancelIdleHolder(vm model.VMID, taken, read time.Time) {
 	for _, v := range s.states {
 		j := v.running
-		if j == nil || j.number != vm || j.progressed.Before(taken) {
+		if j == nil || j.isSnapshot() || j.number != vm || j.progressed.Before(taken) {
 			continue
 		}
 		if idle := min(time.Since(read), time.Since(j.progressed)); idle > min(maxHoldUp, j.Every) {

@@ -13,19 +13,23 @@ import (
 )
 
 const (
-	keyBackupTo    = "backup-to"
-	keyBackupEvery = "backup-every"
-	keyBackupAt    = "backup-at"
-	keyBackupKeep  = "backup-keep"
-
+	keyBackupTo      = "backup-to"
+	keyBackupEvery   = "backup-every"
+	keyBackupAt      = "backup-at"
+	keyBackupKeep    = "backup-keep"
 	keyBackupDaily   = "backup-keep-daily"
 	keyBackupWeekly  = "backup-keep-weekly"
 	keyBackupMonthly = "backup-keep-monthly"
 
+	keySnapshotEvery = "snapshot-every"
+
 	day = 24 * time.Hour
 )
 
-// Schedule says when and where a VM is backed up.
+// OnItsHosts is Schedule.To of a schedule for snapshots that is on. No destination can have that name.
+const OnItsHosts = "its hosts"
+
+// Schedule says when and where a VM is backed up, or when it gets a snapshot.
 type Schedule struct {
 	To    string        // the names of its destinations, with commas between them; empty: the schedule is off
 	Every time.Duration // less than a day, or whole days
@@ -60,6 +64,17 @@ func (p *Policies) Schedule(vm string) Schedule {
 
 // GroupSchedule returns what the VMs of a group inherit.
 func (p *Policies) GroupSchedule(group string) Schedule { return scheduleOf(nil, p.Groups[group]) }
+
+// SnapshotSchedule is like Schedule, for snapshots.
+func (p *Policies) SnapshotSchedule(vm string) Schedule {
+	own := p.VMs[vm]
+	return snapshotScheduleOf(own, p.Groups[own[keyGroup]])
+}
+
+// GroupSnapshotSchedule is like GroupSchedule, for snapshots.
+func (p *Policies) GroupSnapshotSchedule(group string) Schedule {
+	return snapshotScheduleOf(nil, p.Groups[group])
+}
 
 // HasBackupChoice reports whether a VM or its group sets backup-to, be it to off.
 func (p *Policies) HasBackupChoice(vm string) bool { return p.setsForVM(vm, keyBackupTo) }
@@ -99,20 +114,39 @@ func (p *Policies) setsForVM(vm string, keys ...string) bool {
 	return slices.ContainsFunc(keys, func(key string) bool { return own[key] != "" || group[key] != "" })
 }
 
+func inherited(own, group Settings, key string) string {
+	return cmp.Or(own[key], group[key], setting.Find(setting.VM, key).Default)
+}
+
 func scheduleOf(own, group Settings) Schedule {
-	get := func(key string) string { return cmp.Or(own[key], group[key], setting.Find(setting.VM, key).Default) }
-	s := Schedule{To: get(keyBackupTo), Every: max(duration(get(keyBackupEvery), day), time.Second), At: get(keyBackupAt)}
-	if s.To == "off" {
-		s.To = ""
+	s := timesAndRetention(own, group, "backup")
+	if to := inherited(own, group, keyBackupTo); to != "off" {
+		s.To = to
 	}
-	count := func(key string, least int) int {
-		if n, err := strconv.Atoi(get(key)); err == nil && n >= least {
+	return s
+}
+
+func snapshotScheduleOf(own, group Settings) Schedule {
+	s := timesAndRetention(own, group, "snapshot")
+	if inherited(own, group, keySnapshotEvery) != "off" {
+		s.To = OnItsHosts
+	}
+	return s
+}
+
+// timesAndRetention reads the settings that both kinds of schedule have after their prefix.
+func timesAndRetention(own, group Settings, prefix string) Schedule {
+	get := func(suffix string) string { return inherited(own, group, prefix+suffix) }
+	count := func(suffix string, least int) int {
+		if n, err := strconv.Atoi(get(suffix)); err == nil && n >= least {
 			return n
 		}
 		return math.MaxInt16 // a value of a later release must delete nothing
 	}
-	s.Keep, s.Daily, s.Weekly, s.Monthly = count(keyBackupKeep, 1), count(keyBackupDaily, 0), count(keyBackupWeekly, 0), count(keyBackupMonthly, 0)
-	return s
+	return Schedule{
+		Every: max(duration(get("-every"), day), time.Second), At: get("-at"),
+		Keep: count("-keep", 1), Daily: count("-keep-daily", 0), Weekly: count("-keep-weekly", 0), Monthly: count("-keep-monthly", 0),
+	}
 }
 
 // After returns the first time of the schedule after t, in the zone of t. A day's backups begin At, whatever the day's length. Longer

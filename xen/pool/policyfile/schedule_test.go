@@ -47,6 +47,25 @@ func TestSeveralDestinations(t *testing.T) {
 	assert.False(t, p.UsesDestination("na"))
 }
 
+func TestSnapshotScheduleIsInherited(t *testing.T) {
+	p := parse(t, `
+[group.clinic]
+vms = ["db", "web"]
+snapshot-every = "hourly"
+snapshot-keep-daily = 5
+backup-keep = 30
+
+[vm.web]
+snapshot-every = "off"
+`)
+	assert.Equal(t, Schedule{To: OnItsHosts, Every: time.Hour, At: "00:00", Keep: 7, Daily: 5}, p.SnapshotSchedule("db"))
+	assert.Empty(t, p.SnapshotSchedule("web").To)
+	assert.Empty(t, p.SnapshotSchedule("mail").To)
+	assert.Equal(t, p, parse(t, p.Format()))
+	assert.Equal(t, 2, p.Document().Format)
+	assert.Error(t, p.Set(VM, "db", keyBackupTo, OnItsHosts))
+}
+
 func TestScheduleTimes(t *testing.T) {
 	berlin, err := time.LoadLocation("Europe/Berlin")
 	if err != nil {

@@ -12,7 +12,7 @@ const keepsMore = "+"
 
 // format2Keys are the settings that need format 2 of the document. A member that does not know them cannot tell which changes of the
 // policies would delete data, and the format keeps it from making any.
-var format2Keys = []string{keyBackupDaily, keyBackupWeekly, keyBackupMonthly}
+var format2Keys = []string{keyBackupDaily, keyBackupWeekly, keyBackupMonthly, keySnapshotEvery}
 
 // Document is how the pool's log has the policies.
 type Document struct {

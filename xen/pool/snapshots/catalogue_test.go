@@ -3,10 +3,13 @@ package snapshots
 import (
 	"strconv"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"holdfast/engine/model"
+	"holdfast/xen/member/setting"
+	"holdfast/xen/pool/policyfile"
 )
 
 func TestPendingDeletionOutlastsLaterOnes(t *testing.T) {
@@ -30,4 +33,26 @@ func TestNamesStayUnique(t *testing.T) {
 	c.Add(Entry{ID: "3", Name: "patch"})
 	require.Equal(t, "patch", c.Find("2").Name, "an ID comes before a name")
 	require.Equal(t, "3", c.Find("patch-3").ID)
+}
+
+func TestWhatAScheduleDeletes(t *testing.T) {
+	require.Equal(t, MaxPerVM, setting.MaxScheduledSnapshots+2)
+	at := func(hour int) time.Time { return time.Date(2027, time.January, 4, hour, 0, 1, 0, time.UTC) }
+	var c Catalogue
+	for hour, author := range []string{"schedule", BySchedule, BySchedule, "root", BySchedule, BySchedule, BySchedule} {
+		c.Add(Entry{ID: strconv.Itoa(hour), Name: "scheduled", Author: author, Time: at(hour), Holders: model.Nodes(1, 2)})
+	}
+	expired := func(newest int) (ids []string) {
+		for _, e := range c.expired(policyfile.Schedule{Every: time.Hour, At: "00:00", Keep: 1}, at(newest)) {
+			ids = append(ids, e.ID)
+		}
+		return ids
+	}
+	require.Equal(t, []string{"4", "2", "1"}, expired(5))
+	require.Empty(t, expired(3), "the new one has been deleted")
+
+	c.Find("5").Holders, c.Find("4").Damaged = model.Nodes(1), model.Nodes(2)
+	require.Equal(t, []string{"4", "1"}, expired(5), "host 2 keeps its last intact one")
+	c.Find("5").Damaged = model.Nodes(1)
+	require.Empty(t, expired(5))
 }

@@ -553,6 +553,7 @@ declare namespace API {
     recovery?: Recovery;
     backups?: Backups;
     snapshots: VMSnapshot[];
+    snapshotSchedule?: Backups;
     migration?: Migration;
     configPending: boolean;
     pendingChanges: string[];
@@ -1057,6 +1058,7 @@ declare namespace API {
     bytes: string;
     hosts: string[];
     missing: Record<string, string>;
+    scheduled: boolean;
   }
   interface TakeSnapshot {
     vm: string;

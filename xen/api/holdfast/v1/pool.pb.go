@@ -1685,23 +1685,24 @@ type VM struct {
 	Risk      string `protobuf:"bytes,25,opt,name=risk,proto3" json:"risk,omitempty"`
 	Unchecked bool   `protobuf:"varint,191,opt,name=unchecked,proto3" json:"unchecked,omitempty"` // its hosts have yet to probe its networks, or to check that it could boot; risk says so for those seconds
 	// What its current configuration gives it. 0: not known.
-	MemoryBytes    uint64        `protobuf:"varint,140,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
-	Vcpus          uint32        `protobuf:"varint,141,opt,name=vcpus,proto3" json:"vcpus,omitempty"`
-	Nics           []*NIC        `protobuf:"bytes,142,rep,name=nics,proto3" json:"nics,omitempty"`
-	Addresses      []string      `protobuf:"bytes,200,rep,name=addresses,proto3" json:"addresses,omitempty"`                            // the IP addresses that its guest agent has reported, which may be untrue
-	CpuPercent     *uint32       `protobuf:"varint,143,opt,name=cpu_percent,json=cpuPercent,proto3,oneof" json:"cpu_percent,omitempty"` // how busy its vCPUs were on average, over ten seconds; absent if its host has not measured that
-	Group          string        `protobuf:"bytes,35,opt,name=group,proto3" json:"group,omitempty"`
-	StartOrder     uint32        `protobuf:"varint,36,opt,name=start_order,json=startOrder,proto3" json:"start_order,omitempty"`            // its own, or that of its group; 0: none
-	Recovery       *Recovery     `protobuf:"bytes,30,opt,name=recovery,proto3" json:"recovery,omitempty"`                                   // only if it has a recovery copy
-	Backups        *Backups      `protobuf:"bytes,130,opt,name=backups,proto3" json:"backups,omitempty"`                                    // only if it has a backup schedule, or has had backups from one
-	Snapshots      []*VMSnapshot `protobuf:"bytes,180,rep,name=snapshots,proto3" json:"snapshots,omitempty"`                                // oldest first
-	Migration      *Migration    `protobuf:"bytes,100,opt,name=migration,proto3" json:"migration,omitempty"`                                // only if it has another host to move to, and its own host reports it
-	ConfigPending  bool          `protobuf:"varint,50,opt,name=config_pending,json=configPending,proto3" json:"config_pending,omitempty"`   // its configuration has changes that take effect when it is next started
-	PendingChanges []string      `protobuf:"bytes,51,rep,name=pending_changes,json=pendingChanges,proto3" json:"pending_changes,omitempty"` // those changes, for people; empty if an earlier release has stored them
-	Restarting     bool          `protobuf:"varint,52,opt,name=restarting,proto3" json:"restarting,omitempty"`                              // it is being stopped and started for them, see Configure.restart
-	Copies         []*DiskCopy   `protobuf:"bytes,190,rep,name=copies,proto3" json:"copies,omitempty"`                                      // those whose hosts have reported on them, including the recovery copy
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	MemoryBytes      uint64        `protobuf:"varint,140,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
+	Vcpus            uint32        `protobuf:"varint,141,opt,name=vcpus,proto3" json:"vcpus,omitempty"`
+	Nics             []*NIC        `protobuf:"bytes,142,rep,name=nics,proto3" json:"nics,omitempty"`
+	Addresses        []string      `protobuf:"bytes,200,rep,name=addresses,proto3" json:"addresses,omitempty"`                            // the IP addresses that its guest agent has reported, which may be untrue
+	CpuPercent       *uint32       `protobuf:"varint,143,opt,name=cpu_percent,json=cpuPercent,proto3,oneof" json:"cpu_percent,omitempty"` // how busy its vCPUs were on average, over ten seconds; absent if its host has not measured that
+	Group            string        `protobuf:"bytes,35,opt,name=group,proto3" json:"group,omitempty"`
+	StartOrder       uint32        `protobuf:"varint,36,opt,name=start_order,json=startOrder,proto3" json:"start_order,omitempty"`                   // its own, or that of its group; 0: none
+	Recovery         *Recovery     `protobuf:"bytes,30,opt,name=recovery,proto3" json:"recovery,omitempty"`                                          // only if it has a recovery copy
+	Backups          *Backups      `protobuf:"bytes,130,opt,name=backups,proto3" json:"backups,omitempty"`                                           // only if it has a backup schedule, or has had backups from one
+	Snapshots        []*VMSnapshot `protobuf:"bytes,180,rep,name=snapshots,proto3" json:"snapshots,omitempty"`                                       // oldest first
+	SnapshotSchedule *Backups      `protobuf:"bytes,135,opt,name=snapshot_schedule,json=snapshotSchedule,proto3" json:"snapshot_schedule,omitempty"` // only while it has one; it names no destination, and failure begins with the host
+	Migration        *Migration    `protobuf:"bytes,100,opt,name=migration,proto3" json:"migration,omitempty"`                                       // only if it has another host to move to, and its own host reports it
+	ConfigPending    bool          `protobuf:"varint,50,opt,name=config_pending,json=configPending,proto3" json:"config_pending,omitempty"`          // its configuration has changes that take effect when it is next started
+	PendingChanges   []string      `protobuf:"bytes,51,rep,name=pending_changes,json=pendingChanges,proto3" json:"pending_changes,omitempty"`        // those changes, for people; empty if an earlier release has stored them
+	Restarting       bool          `protobuf:"varint,52,opt,name=restarting,proto3" json:"restarting,omitempty"`                                     // it is being stopped and started for them, see Configure.restart
+	Copies           []*DiskCopy   `protobuf:"bytes,190,rep,name=copies,proto3" json:"copies,omitempty"`                                             // those whose hosts have reported on them, including the recovery copy
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *VM) Reset() {
@@ -2003,6 +2004,13 @@ func (x *VM) GetBackups() *Backups {
 func (x *VM) GetSnapshots() []*VMSnapshot {
 	if x != nil {
 		return x.Snapshots
+	}
+	return nil
+}
+
+func (x *VM) GetSnapshotSchedule() *Backups {
+	if x != nil {
+		return x.SnapshotSchedule
 	}
 	return nil
 }
@@ -7455,6 +7463,7 @@ type VMSnapshot struct {
 	Bytes         uint64                 `protobuf:"varint,8,opt,name=bytes,proto3" json:"bytes,omitempty"`                                                                               // the size of its disks
 	Hosts         []string               `protobuf:"bytes,9,rep,name=hosts,proto3" json:"hosts,omitempty"`                                                                                // those that have all of it
 	Missing       map[string]string      `protobuf:"bytes,10,rep,name=missing,proto3" json:"missing,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // why a host of the VM does not have it, by host
+	Scheduled     bool                   `protobuf:"varint,30,opt,name=scheduled,proto3" json:"scheduled,omitempty"`                                                                      // a schedule has taken it, and deletes it when it is no longer kept
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7564,6 +7573,13 @@ func (x *VMSnapshot) GetMissing() map[string]string {
 		return x.Missing
 	}
 	return nil
+}
+
+func (x *VMSnapshot) GetScheduled() bool {
+	if x != nil {
+		return x.Scheduled
+	}
+	return false
 }
 
 // TakeSnapshot takes a snapshot. Its operation ends when each of the VM's hosts has it, or cannot get it now.
@@ -8952,7 +8968,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\vValuesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x17\n" +
-	"\x15_failure_detection_ms\"\xf0\x0e\n" +
+	"\x15_failure_detection_ms\"\xb4\x0f\n" +
 	"\x02VM\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\tR\x05level\x12\x17\n" +
@@ -9000,7 +9016,8 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"startOrder\x121\n" +
 	"\brecovery\x18\x1e \x01(\v2\x15.holdfast.v1.RecoveryR\brecovery\x12/\n" +
 	"\abackups\x18\x82\x01 \x01(\v2\x14.holdfast.v1.BackupsR\abackups\x126\n" +
-	"\tsnapshots\x18\xb4\x01 \x03(\v2\x17.holdfast.v1.VMSnapshotR\tsnapshots\x124\n" +
+	"\tsnapshots\x18\xb4\x01 \x03(\v2\x17.holdfast.v1.VMSnapshotR\tsnapshots\x12B\n" +
+	"\x11snapshot_schedule\x18\x87\x01 \x01(\v2\x14.holdfast.v1.BackupsR\x10snapshotSchedule\x124\n" +
 	"\tmigration\x18d \x01(\v2\x16.holdfast.v1.MigrationR\tmigration\x12%\n" +
 	"\x0econfig_pending\x182 \x01(\bR\rconfigPending\x12'\n" +
 	"\x0fpending_changes\x183 \x03(\tR\x0ependingChanges\x12\x1e\n" +
@@ -9594,7 +9611,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\fWaitResponse\x123\n" +
 	"\x06status\x18\x01 \x01(\v2\x1b.holdfast.v1.StatusResponseR\x06status\x12*\n" +
 	"\x06events\x18\x02 \x03(\v2\x12.holdfast.v1.EventR\x06events\x12\x12\n" +
-	"\x04anew\x18\x03 \x01(\bR\x04anew\"\x9c\x03\n" +
+	"\x04anew\x18\x03 \x01(\bR\x04anew\"\xba\x03\n" +
 	"\n" +
 	"VMSnapshot\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
@@ -9608,7 +9625,8 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x05bytes\x18\b \x01(\x04R\x05bytes\x12\x14\n" +
 	"\x05hosts\x18\t \x03(\tR\x05hosts\x12>\n" +
 	"\amissing\x18\n" +
-	" \x03(\v2$.holdfast.v1.VMSnapshot.MissingEntryR\amissing\x1a:\n" +
+	" \x03(\v2$.holdfast.v1.VMSnapshot.MissingEntryR\amissing\x12\x1c\n" +
+	"\tscheduled\x18\x1e \x01(\bR\tscheduled\x1a:\n" +
 	"\fMissingEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x85\x01\n" +
@@ -9866,145 +9884,146 @@ var file_holdfast_v1_pool_proto_depIdxs = []int32{
 	27,  // 20: holdfast.v1.VM.recovery:type_name -> holdfast.v1.Recovery
 	58,  // 21: holdfast.v1.VM.backups:type_name -> holdfast.v1.Backups
 	82,  // 22: holdfast.v1.VM.snapshots:type_name -> holdfast.v1.VMSnapshot
-	31,  // 23: holdfast.v1.VM.migration:type_name -> holdfast.v1.Migration
-	26,  // 24: holdfast.v1.VM.copies:type_name -> holdfast.v1.DiskCopy
-	115, // 25: holdfast.v1.DiskCopy.verified:type_name -> google.protobuf.Timestamp
-	2,   // 26: holdfast.v1.Recovery.state:type_name -> holdfast.v1.Recovery.State
-	115, // 27: holdfast.v1.Recovery.complete_until:type_name -> google.protobuf.Timestamp
-	100, // 28: holdfast.v1.Recovery.bridges:type_name -> holdfast.v1.Recovery.BridgesEntry
-	29,  // 29: holdfast.v1.AddRecovery.bridges:type_name -> holdfast.v1.BridgeMap
-	101, // 30: holdfast.v1.BridgeMap.names:type_name -> holdfast.v1.BridgeMap.NamesEntry
-	3,   // 31: holdfast.v1.Migration.method:type_name -> holdfast.v1.Migration.Method
-	4,   // 32: holdfast.v1.Member.state:type_name -> holdfast.v1.Member.State
-	36,  // 33: holdfast.v1.Member.links:type_name -> holdfast.v1.Link
-	5,   // 34: holdfast.v1.Member.vote:type_name -> holdfast.v1.Member.Vote
-	102, // 35: holdfast.v1.Member.addresses:type_name -> holdfast.v1.Member.AddressesEntry
-	103, // 36: holdfast.v1.DoRequest.identities:type_name -> holdfast.v1.DoRequest.IdentitiesEntry
-	63,  // 37: holdfast.v1.DoRequest.protect:type_name -> holdfast.v1.Protect
-	73,  // 38: holdfast.v1.DoRequest.start:type_name -> holdfast.v1.AboutVM
-	73,  // 39: holdfast.v1.DoRequest.stop:type_name -> holdfast.v1.AboutVM
-	73,  // 40: holdfast.v1.DoRequest.forget:type_name -> holdfast.v1.AboutVM
-	47,  // 41: holdfast.v1.DoRequest.migrate:type_name -> holdfast.v1.Migrate
-	74,  // 42: holdfast.v1.DoRequest.maintain:type_name -> holdfast.v1.AboutMember
-	74,  // 43: holdfast.v1.DoRequest.resume:type_name -> holdfast.v1.AboutMember
-	75,  // 44: holdfast.v1.DoRequest.clear:type_name -> holdfast.v1.Clear
-	74,  // 45: holdfast.v1.DoRequest.leave:type_name -> holdfast.v1.AboutMember
-	54,  // 46: holdfast.v1.DoRequest.move_copy:type_name -> holdfast.v1.MoveCopy
-	74,  // 47: holdfast.v1.DoRequest.declare_dead:type_name -> holdfast.v1.AboutMember
-	55,  // 48: holdfast.v1.DoRequest.force_start:type_name -> holdfast.v1.ForceStart
-	70,  // 49: holdfast.v1.DoRequest.import_vm:type_name -> holdfast.v1.Import
-	65,  // 50: holdfast.v1.DoRequest.create_vm:type_name -> holdfast.v1.CreateVM
-	68,  // 51: holdfast.v1.DoRequest.change_disc:type_name -> holdfast.v1.ChangeDisc
-	69,  // 52: holdfast.v1.DoRequest.reboot:type_name -> holdfast.v1.Reboot
-	73,  // 53: holdfast.v1.DoRequest.delete_vm:type_name -> holdfast.v1.AboutVM
-	48,  // 54: holdfast.v1.DoRequest.grow:type_name -> holdfast.v1.Grow
-	56,  // 55: holdfast.v1.DoRequest.keep_copy:type_name -> holdfast.v1.KeepCopy
-	57,  // 56: holdfast.v1.DoRequest.backup:type_name -> holdfast.v1.Backup
-	59,  // 57: holdfast.v1.DoRequest.restore:type_name -> holdfast.v1.Restore
-	89,  // 58: holdfast.v1.DoRequest.store_backup:type_name -> holdfast.v1.StoreBackup
-	90,  // 59: holdfast.v1.DoRequest.restore_backup:type_name -> holdfast.v1.RestoreBackup
-	91,  // 60: holdfast.v1.DoRequest.set_destination:type_name -> holdfast.v1.SetDestination
-	83,  // 61: holdfast.v1.DoRequest.take_snapshot:type_name -> holdfast.v1.TakeSnapshot
-	84,  // 62: holdfast.v1.DoRequest.delete_snapshot:type_name -> holdfast.v1.DeleteSnapshot
-	86,  // 63: holdfast.v1.DoRequest.revert_snapshot:type_name -> holdfast.v1.RevertSnapshot
-	88,  // 64: holdfast.v1.DoRequest.clone_vm:type_name -> holdfast.v1.CloneVM
-	60,  // 65: holdfast.v1.DoRequest.discard_copy:type_name -> holdfast.v1.DiscardCopy
-	61,  // 66: holdfast.v1.DoRequest.claim:type_name -> holdfast.v1.Claim
-	62,  // 67: holdfast.v1.DoRequest.unclaim:type_name -> holdfast.v1.Unclaim
-	38,  // 68: holdfast.v1.DoRequest.set:type_name -> holdfast.v1.Set
-	24,  // 69: holdfast.v1.DoRequest.settings:type_name -> holdfast.v1.PoolSettings
-	40,  // 70: holdfast.v1.DoRequest.apart:type_name -> holdfast.v1.Apart
-	43,  // 71: holdfast.v1.DoRequest.apply:type_name -> holdfast.v1.Apply
-	45,  // 72: holdfast.v1.DoRequest.place:type_name -> holdfast.v1.Place
-	28,  // 73: holdfast.v1.DoRequest.add_recovery:type_name -> holdfast.v1.AddRecovery
-	73,  // 74: holdfast.v1.DoRequest.remove_recovery:type_name -> holdfast.v1.AboutVM
-	73,  // 75: holdfast.v1.DoRequest.test_recovery:type_name -> holdfast.v1.AboutVM
-	73,  // 76: holdfast.v1.DoRequest.fail_over:type_name -> holdfast.v1.AboutVM
-	73,  // 77: holdfast.v1.DoRequest.fail_back:type_name -> holdfast.v1.AboutVM
-	73,  // 78: holdfast.v1.DoRequest.show_config:type_name -> holdfast.v1.AboutVM
-	50,  // 79: holdfast.v1.DoRequest.configure:type_name -> holdfast.v1.Configure
-	63,  // 80: holdfast.v1.DoRequest.protect_shared:type_name -> holdfast.v1.Protect
-	64,  // 81: holdfast.v1.DoRequest.protect_guest:type_name -> holdfast.v1.ProtectGuest
-	41,  // 82: holdfast.v1.DoRequest.mute:type_name -> holdfast.v1.Mute
-	22,  // 83: holdfast.v1.DoRequest.power_down:type_name -> holdfast.v1.PowerDown
-	74,  // 84: holdfast.v1.DoRequest.drop_twins:type_name -> holdfast.v1.AboutMember
-	74,  // 85: holdfast.v1.DoRequest.drill:type_name -> holdfast.v1.AboutMember
-	74,  // 86: holdfast.v1.DoRequest.restart_daemon:type_name -> holdfast.v1.AboutMember
-	93,  // 87: holdfast.v1.DoRequest.update:type_name -> holdfast.v1.Update
-	74,  // 88: holdfast.v1.DoRequest.reboot_member:type_name -> holdfast.v1.AboutMember
-	95,  // 89: holdfast.v1.DoRequest.use_disks:type_name -> holdfast.v1.UseDisks
-	96,  // 90: holdfast.v1.DoRequest.add_bridge:type_name -> holdfast.v1.AddBridge
-	97,  // 91: holdfast.v1.DoRequest.add_link:type_name -> holdfast.v1.AddLink
-	98,  // 92: holdfast.v1.DoRequest.add_ssh_key:type_name -> holdfast.v1.AddSSHKey
-	74,  // 93: holdfast.v1.DoRequest.qualify:type_name -> holdfast.v1.AboutMember
-	104, // 94: holdfast.v1.Set.policy:type_name -> holdfast.v1.Set.PolicyEntry
-	106, // 95: holdfast.v1.Policies.hosts:type_name -> holdfast.v1.Policies.HostsEntry
-	107, // 96: holdfast.v1.Policies.groups:type_name -> holdfast.v1.Policies.GroupsEntry
-	108, // 97: holdfast.v1.Policies.vms:type_name -> holdfast.v1.Policies.VmsEntry
-	40,  // 98: holdfast.v1.Policies.apart:type_name -> holdfast.v1.Apart
-	115, // 99: holdfast.v1.Muted.until:type_name -> google.protobuf.Timestamp
-	3,   // 100: holdfast.v1.Migrate.method:type_name -> holdfast.v1.Migration.Method
-	115, // 101: holdfast.v1.Drill.time:type_name -> google.protobuf.Timestamp
-	6,   // 102: holdfast.v1.Drill.state:type_name -> holdfast.v1.Drill.State
-	110, // 103: holdfast.v1.Drill.vms:type_name -> holdfast.v1.Drill.Interruption
-	7,   // 104: holdfast.v1.Drill.notification:type_name -> holdfast.v1.Drill.Notification
-	52,  // 105: holdfast.v1.Configure.add_disks:type_name -> holdfast.v1.NewDisk
-	51,  // 106: holdfast.v1.Configure.set_nics:type_name -> holdfast.v1.NICChange
-	34,  // 107: holdfast.v1.Configuration.nics:type_name -> holdfast.v1.NIC
-	33,  // 108: holdfast.v1.Configuration.disks:type_name -> holdfast.v1.Disk
-	111, // 109: holdfast.v1.Backups.last:type_name -> holdfast.v1.Backups.Stored
-	115, // 110: holdfast.v1.Backups.next:type_name -> google.protobuf.Timestamp
-	115, // 111: holdfast.v1.Backups.verified:type_name -> google.protobuf.Timestamp
-	58,  // 112: holdfast.v1.Backups.destinations:type_name -> holdfast.v1.Backups
-	66,  // 113: holdfast.v1.CreateVM.export:type_name -> holdfast.v1.FromExport
-	67,  // 114: holdfast.v1.FromExport.source:type_name -> holdfast.v1.ExportSource
-	71,  // 115: holdfast.v1.Import.disks:type_name -> holdfast.v1.ImportDisk
-	8,   // 116: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
-	72,  // 117: holdfast.v1.DoResponse.staged:type_name -> holdfast.v1.Staged
-	44,  // 118: holdfast.v1.DoResponse.policy_plan:type_name -> holdfast.v1.PolicyPlan
-	46,  // 119: holdfast.v1.DoResponse.placement:type_name -> holdfast.v1.Placement
-	53,  // 120: holdfast.v1.DoResponse.config:type_name -> holdfast.v1.Configuration
-	85,  // 121: holdfast.v1.DoResponse.snapshots:type_name -> holdfast.v1.SnapshotIDs
-	112, // 122: holdfast.v1.DoResponse.identities:type_name -> holdfast.v1.DoResponse.IdentitiesEntry
-	115, // 123: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
-	9,   // 124: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
-	115, // 125: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
-	77,  // 126: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
-	18,  // 127: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
-	77,  // 128: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
-	115, // 129: holdfast.v1.VMSnapshot.time:type_name -> google.protobuf.Timestamp
-	115, // 130: holdfast.v1.VMSnapshot.expires:type_name -> google.protobuf.Timestamp
-	113, // 131: holdfast.v1.VMSnapshot.missing:type_name -> holdfast.v1.VMSnapshot.MissingEntry
-	85,  // 132: holdfast.v1.DeleteSnapshot.confirmed:type_name -> holdfast.v1.SnapshotIDs
-	87,  // 133: holdfast.v1.CloneVM.as:type_name -> holdfast.v1.NewVM
-	87,  // 134: holdfast.v1.RestoreBackup.as:type_name -> holdfast.v1.NewVM
-	10,  // 135: holdfast.v1.Rollout.state:type_name -> holdfast.v1.Rollout.State
-	115, // 136: holdfast.v1.Rollout.time:type_name -> google.protobuf.Timestamp
-	114, // 137: holdfast.v1.AddLink.nics:type_name -> holdfast.v1.AddLink.NicsEntry
-	109, // 138: holdfast.v1.Policies.Settings.values:type_name -> holdfast.v1.Policies.Settings.ValuesEntry
-	105, // 139: holdfast.v1.Policies.HostsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	105, // 140: holdfast.v1.Policies.GroupsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	105, // 141: holdfast.v1.Policies.VmsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	115, // 142: holdfast.v1.Backups.Stored.time:type_name -> google.protobuf.Timestamp
-	17,  // 143: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
-	37,  // 144: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
-	78,  // 145: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
-	80,  // 146: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
-	15,  // 147: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
-	11,  // 148: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
-	13,  // 149: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
-	18,  // 150: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
-	76,  // 151: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
-	79,  // 152: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
-	81,  // 153: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
-	16,  // 154: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
-	12,  // 155: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
-	14,  // 156: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
-	150, // [150:157] is the sub-list for method output_type
-	143, // [143:150] is the sub-list for method input_type
-	143, // [143:143] is the sub-list for extension type_name
-	143, // [143:143] is the sub-list for extension extendee
-	0,   // [0:143] is the sub-list for field type_name
+	58,  // 23: holdfast.v1.VM.snapshot_schedule:type_name -> holdfast.v1.Backups
+	31,  // 24: holdfast.v1.VM.migration:type_name -> holdfast.v1.Migration
+	26,  // 25: holdfast.v1.VM.copies:type_name -> holdfast.v1.DiskCopy
+	115, // 26: holdfast.v1.DiskCopy.verified:type_name -> google.protobuf.Timestamp
+	2,   // 27: holdfast.v1.Recovery.state:type_name -> holdfast.v1.Recovery.State
+	115, // 28: holdfast.v1.Recovery.complete_until:type_name -> google.protobuf.Timestamp
+	100, // 29: holdfast.v1.Recovery.bridges:type_name -> holdfast.v1.Recovery.BridgesEntry
+	29,  // 30: holdfast.v1.AddRecovery.bridges:type_name -> holdfast.v1.BridgeMap
+	101, // 31: holdfast.v1.BridgeMap.names:type_name -> holdfast.v1.BridgeMap.NamesEntry
+	3,   // 32: holdfast.v1.Migration.method:type_name -> holdfast.v1.Migration.Method
+	4,   // 33: holdfast.v1.Member.state:type_name -> holdfast.v1.Member.State
+	36,  // 34: holdfast.v1.Member.links:type_name -> holdfast.v1.Link
+	5,   // 35: holdfast.v1.Member.vote:type_name -> holdfast.v1.Member.Vote
+	102, // 36: holdfast.v1.Member.addresses:type_name -> holdfast.v1.Member.AddressesEntry
+	103, // 37: holdfast.v1.DoRequest.identities:type_name -> holdfast.v1.DoRequest.IdentitiesEntry
+	63,  // 38: holdfast.v1.DoRequest.protect:type_name -> holdfast.v1.Protect
+	73,  // 39: holdfast.v1.DoRequest.start:type_name -> holdfast.v1.AboutVM
+	73,  // 40: holdfast.v1.DoRequest.stop:type_name -> holdfast.v1.AboutVM
+	73,  // 41: holdfast.v1.DoRequest.forget:type_name -> holdfast.v1.AboutVM
+	47,  // 42: holdfast.v1.DoRequest.migrate:type_name -> holdfast.v1.Migrate
+	74,  // 43: holdfast.v1.DoRequest.maintain:type_name -> holdfast.v1.AboutMember
+	74,  // 44: holdfast.v1.DoRequest.resume:type_name -> holdfast.v1.AboutMember
+	75,  // 45: holdfast.v1.DoRequest.clear:type_name -> holdfast.v1.Clear
+	74,  // 46: holdfast.v1.DoRequest.leave:type_name -> holdfast.v1.AboutMember
+	54,  // 47: holdfast.v1.DoRequest.move_copy:type_name -> holdfast.v1.MoveCopy
+	74,  // 48: holdfast.v1.DoRequest.declare_dead:type_name -> holdfast.v1.AboutMember
+	55,  // 49: holdfast.v1.DoRequest.force_start:type_name -> holdfast.v1.ForceStart
+	70,  // 50: holdfast.v1.DoRequest.import_vm:type_name -> holdfast.v1.Import
+	65,  // 51: holdfast.v1.DoRequest.create_vm:type_name -> holdfast.v1.CreateVM
+	68,  // 52: holdfast.v1.DoRequest.change_disc:type_name -> holdfast.v1.ChangeDisc
+	69,  // 53: holdfast.v1.DoRequest.reboot:type_name -> holdfast.v1.Reboot
+	73,  // 54: holdfast.v1.DoRequest.delete_vm:type_name -> holdfast.v1.AboutVM
+	48,  // 55: holdfast.v1.DoRequest.grow:type_name -> holdfast.v1.Grow
+	56,  // 56: holdfast.v1.DoRequest.keep_copy:type_name -> holdfast.v1.KeepCopy
+	57,  // 57: holdfast.v1.DoRequest.backup:type_name -> holdfast.v1.Backup
+	59,  // 58: holdfast.v1.DoRequest.restore:type_name -> holdfast.v1.Restore
+	89,  // 59: holdfast.v1.DoRequest.store_backup:type_name -> holdfast.v1.StoreBackup
+	90,  // 60: holdfast.v1.DoRequest.restore_backup:type_name -> holdfast.v1.RestoreBackup
+	91,  // 61: holdfast.v1.DoRequest.set_destination:type_name -> holdfast.v1.SetDestination
+	83,  // 62: holdfast.v1.DoRequest.take_snapshot:type_name -> holdfast.v1.TakeSnapshot
+	84,  // 63: holdfast.v1.DoRequest.delete_snapshot:type_name -> holdfast.v1.DeleteSnapshot
+	86,  // 64: holdfast.v1.DoRequest.revert_snapshot:type_name -> holdfast.v1.RevertSnapshot
+	88,  // 65: holdfast.v1.DoRequest.clone_vm:type_name -> holdfast.v1.CloneVM
+	60,  // 66: holdfast.v1.DoRequest.discard_copy:type_name -> holdfast.v1.DiscardCopy
+	61,  // 67: holdfast.v1.DoRequest.claim:type_name -> holdfast.v1.Claim
+	62,  // 68: holdfast.v1.DoRequest.unclaim:type_name -> holdfast.v1.Unclaim
+	38,  // 69: holdfast.v1.DoRequest.set:type_name -> holdfast.v1.Set
+	24,  // 70: holdfast.v1.DoRequest.settings:type_name -> holdfast.v1.PoolSettings
+	40,  // 71: holdfast.v1.DoRequest.apart:type_name -> holdfast.v1.Apart
+	43,  // 72: holdfast.v1.DoRequest.apply:type_name -> holdfast.v1.Apply
+	45,  // 73: holdfast.v1.DoRequest.place:type_name -> holdfast.v1.Place
+	28,  // 74: holdfast.v1.DoRequest.add_recovery:type_name -> holdfast.v1.AddRecovery
+	73,  // 75: holdfast.v1.DoRequest.remove_recovery:type_name -> holdfast.v1.AboutVM
+	73,  // 76: holdfast.v1.DoRequest.test_recovery:type_name -> holdfast.v1.AboutVM
+	73,  // 77: holdfast.v1.DoRequest.fail_over:type_name -> holdfast.v1.AboutVM
+	73,  // 78: holdfast.v1.DoRequest.fail_back:type_name -> holdfast.v1.AboutVM
+	73,  // 79: holdfast.v1.DoRequest.show_config:type_name -> holdfast.v1.AboutVM
+	50,  // 80: holdfast.v1.DoRequest.configure:type_name -> holdfast.v1.Configure
+	63,  // 81: holdfast.v1.DoRequest.protect_shared:type_name -> holdfast.v1.Protect
+	64,  // 82: holdfast.v1.DoRequest.protect_guest:type_name -> holdfast.v1.ProtectGuest
+	41,  // 83: holdfast.v1.DoRequest.mute:type_name -> holdfast.v1.Mute
+	22,  // 84: holdfast.v1.DoRequest.power_down:type_name -> holdfast.v1.PowerDown
+	74,  // 85: holdfast.v1.DoRequest.drop_twins:type_name -> holdfast.v1.AboutMember
+	74,  // 86: holdfast.v1.DoRequest.drill:type_name -> holdfast.v1.AboutMember
+	74,  // 87: holdfast.v1.DoRequest.restart_daemon:type_name -> holdfast.v1.AboutMember
+	93,  // 88: holdfast.v1.DoRequest.update:type_name -> holdfast.v1.Update
+	74,  // 89: holdfast.v1.DoRequest.reboot_member:type_name -> holdfast.v1.AboutMember
+	95,  // 90: holdfast.v1.DoRequest.use_disks:type_name -> holdfast.v1.UseDisks
+	96,  // 91: holdfast.v1.DoRequest.add_bridge:type_name -> holdfast.v1.AddBridge
+	97,  // 92: holdfast.v1.DoRequest.add_link:type_name -> holdfast.v1.AddLink
+	98,  // 93: holdfast.v1.DoRequest.add_ssh_key:type_name -> holdfast.v1.AddSSHKey
+	74,  // 94: holdfast.v1.DoRequest.qualify:type_name -> holdfast.v1.AboutMember
+	104, // 95: holdfast.v1.Set.policy:type_name -> holdfast.v1.Set.PolicyEntry
+	106, // 96: holdfast.v1.Policies.hosts:type_name -> holdfast.v1.Policies.HostsEntry
+	107, // 97: holdfast.v1.Policies.groups:type_name -> holdfast.v1.Policies.GroupsEntry
+	108, // 98: holdfast.v1.Policies.vms:type_name -> holdfast.v1.Policies.VmsEntry
+	40,  // 99: holdfast.v1.Policies.apart:type_name -> holdfast.v1.Apart
+	115, // 100: holdfast.v1.Muted.until:type_name -> google.protobuf.Timestamp
+	3,   // 101: holdfast.v1.Migrate.method:type_name -> holdfast.v1.Migration.Method
+	115, // 102: holdfast.v1.Drill.time:type_name -> google.protobuf.Timestamp
+	6,   // 103: holdfast.v1.Drill.state:type_name -> holdfast.v1.Drill.State
+	110, // 104: holdfast.v1.Drill.vms:type_name -> holdfast.v1.Drill.Interruption
+	7,   // 105: holdfast.v1.Drill.notification:type_name -> holdfast.v1.Drill.Notification
+	52,  // 106: holdfast.v1.Configure.add_disks:type_name -> holdfast.v1.NewDisk
+	51,  // 107: holdfast.v1.Configure.set_nics:type_name -> holdfast.v1.NICChange
+	34,  // 108: holdfast.v1.Configuration.nics:type_name -> holdfast.v1.NIC
+	33,  // 109: holdfast.v1.Configuration.disks:type_name -> holdfast.v1.Disk
+	111, // 110: holdfast.v1.Backups.last:type_name -> holdfast.v1.Backups.Stored
+	115, // 111: holdfast.v1.Backups.next:type_name -> google.protobuf.Timestamp
+	115, // 112: holdfast.v1.Backups.verified:type_name -> google.protobuf.Timestamp
+	58,  // 113: holdfast.v1.Backups.destinations:type_name -> holdfast.v1.Backups
+	66,  // 114: holdfast.v1.CreateVM.export:type_name -> holdfast.v1.FromExport
+	67,  // 115: holdfast.v1.FromExport.source:type_name -> holdfast.v1.ExportSource
+	71,  // 116: holdfast.v1.Import.disks:type_name -> holdfast.v1.ImportDisk
+	8,   // 117: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
+	72,  // 118: holdfast.v1.DoResponse.staged:type_name -> holdfast.v1.Staged
+	44,  // 119: holdfast.v1.DoResponse.policy_plan:type_name -> holdfast.v1.PolicyPlan
+	46,  // 120: holdfast.v1.DoResponse.placement:type_name -> holdfast.v1.Placement
+	53,  // 121: holdfast.v1.DoResponse.config:type_name -> holdfast.v1.Configuration
+	85,  // 122: holdfast.v1.DoResponse.snapshots:type_name -> holdfast.v1.SnapshotIDs
+	112, // 123: holdfast.v1.DoResponse.identities:type_name -> holdfast.v1.DoResponse.IdentitiesEntry
+	115, // 124: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
+	9,   // 125: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
+	115, // 126: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
+	77,  // 127: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
+	18,  // 128: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
+	77,  // 129: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
+	115, // 130: holdfast.v1.VMSnapshot.time:type_name -> google.protobuf.Timestamp
+	115, // 131: holdfast.v1.VMSnapshot.expires:type_name -> google.protobuf.Timestamp
+	113, // 132: holdfast.v1.VMSnapshot.missing:type_name -> holdfast.v1.VMSnapshot.MissingEntry
+	85,  // 133: holdfast.v1.DeleteSnapshot.confirmed:type_name -> holdfast.v1.SnapshotIDs
+	87,  // 134: holdfast.v1.CloneVM.as:type_name -> holdfast.v1.NewVM
+	87,  // 135: holdfast.v1.RestoreBackup.as:type_name -> holdfast.v1.NewVM
+	10,  // 136: holdfast.v1.Rollout.state:type_name -> holdfast.v1.Rollout.State
+	115, // 137: holdfast.v1.Rollout.time:type_name -> google.protobuf.Timestamp
+	114, // 138: holdfast.v1.AddLink.nics:type_name -> holdfast.v1.AddLink.NicsEntry
+	109, // 139: holdfast.v1.Policies.Settings.values:type_name -> holdfast.v1.Policies.Settings.ValuesEntry
+	105, // 140: holdfast.v1.Policies.HostsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	105, // 141: holdfast.v1.Policies.GroupsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	105, // 142: holdfast.v1.Policies.VmsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	115, // 143: holdfast.v1.Backups.Stored.time:type_name -> google.protobuf.Timestamp
+	17,  // 144: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
+	37,  // 145: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
+	78,  // 146: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
+	80,  // 147: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
+	15,  // 148: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
+	11,  // 149: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
+	13,  // 150: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
+	18,  // 151: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
+	76,  // 152: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
+	79,  // 153: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
+	81,  // 154: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
+	16,  // 155: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
+	12,  // 156: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
+	14,  // 157: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
+	151, // [151:158] is the sub-list for method output_type
+	144, // [144:151] is the sub-list for method input_type
+	144, // [144:144] is the sub-list for extension type_name
+	144, // [144:144] is the sub-list for extension extendee
+	0,   // [0:144] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_pool_proto_init() }

@@ -30,3 +30,13 @@ func TestEachDestinationHasItsOwnProblems(t *testing.T) {
 		{Kind: events.ProblemBackupFailing, Name: "db to nas", VM: "db"}, {Kind: events.ProblemBackupOverdue, Name: "db to vault", VM: "db"},
 	}, Assess(o))
 }
+
+func TestScheduledSnapshotsAreAlerts(t *testing.T) {
+	o := status.Observation{StatusResponse: &v1.StatusResponse{
+		Majority: true, Redundant: true,
+		Vms: []*v1.VM{{Name: "db", State: v1.VM_REDUNDANT, SnapshotSchedule: &v1.Backups{Failure: "full", Overdue: true}}},
+	}}
+	assert.Equal(t, []Problem{
+		{Kind: events.ProblemSnapshotOverdue, Name: "db", VM: "db"}, {Kind: events.ProblemSnapshotFailing, Name: "db", VM: "db"},
+	}, Assess(o))
+}

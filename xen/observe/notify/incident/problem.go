@@ -55,6 +55,12 @@ func Assess(o status.Observation) []Problem {
 		problems = append(problems, Problem{Kind: events.ProblemNotRedundant, Name: "the pool"})
 	}
 	for _, v := range o.Vms { // these come last, because they do not explain why the pool is not redundant
+		if v.SnapshotSchedule.GetOverdue() {
+			problems = append(problems, Problem{Kind: events.ProblemSnapshotOverdue, Name: v.Name, VM: v.Name})
+		}
+		if v.SnapshotSchedule.GetFailure() != "" {
+			problems = append(problems, Problem{Kind: events.ProblemSnapshotFailing, Name: v.Name, VM: v.Name})
+		}
 		for _, b := range api.EachDestination(v.Backups) {
 			if b.Overdue {
 				problems = append(problems, Problem{Kind: events.ProblemBackupOverdue, Name: api.BackupSubject(v, b), VM: v.Name})

@@ -37,6 +37,7 @@ type snapshotSpec struct {
 	undo bool
 	// localOnly says not to wait for the other home.
 	localOnly bool
+	progress  func(percent uint32) // nil: the plan gets it
 }
 
 func (m *Commands) inspectTakeSnapshot(ctx context.Context, r runner.Request) (runner.Planner, error) {
@@ -164,10 +165,13 @@ func (m *Commands) storeSnapshot(ctx context.Context, p *runner.Plan, spec snaps
 	}
 	defer grant.Release()
 	r := snapshots.Request{Commit: ctx.Err}
-	if !spec.undo {
+	if !spec.undo && p.Record != nil {
 		r.Commit = p.Record.Commit
 	}
 	r.Note, r.Author, r.Progress, r.Room = spec.note, spec.author, p.SetPercent, grant.Use
+	if spec.progress != nil {
+		r.Progress = spec.progress
+	}
 	if vm, _ := runner.InLoop(m.node, func() *guest.VM { return m.cfg.Guests.Find(p.EngineCommand.VM) }); vm != nil && vm.Volume() != nil {
 		vm.Volume().TrimIntent()
 	}

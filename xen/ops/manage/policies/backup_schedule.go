@@ -17,29 +17,41 @@ import (
 	"holdfast/xen/pool/policyfile"
 )
 
-// scheduleChange is a VM or group whose backup schedule a command changes.
+// scheduleChange is a VM or group whose schedule a command changes.
 type scheduleChange struct {
-	vm            model.VMID // 0: a group, or a VM that the pool does not have
+	kind          policyfile.Kind
+	name          string
 	before, after policyfile.Schedule
 }
 
-// scheduleChanges also has the VMs that only inherit a change, or get it with another group.
-func (m *Commands) scheduleChanges(after *policyfile.Policies) (changes []scheduleChange) {
-	before := m.cfg.Placement.Policies()
-	names := func(kind policyfile.Kind) []string {
-		return slices.Sorted(maps.Keys(setOf(append(before.Names(kind), after.Names(kind)...))))
-	}
-	for _, name := range names(policyfile.VM) {
-		if was, is := before.Schedule(name), after.Schedule(name); was != is {
-			changes = append(changes, scheduleChange{m.node.FindVM(name), was, is})
+// scheduleReader returns one kind of schedule of a VM or group.
+type scheduleReader func(p *policyfile.Policies, name string) policyfile.Schedule
+
+// changesOf also has the VMs that only inherit a change, or get it with another group.
+func changesOf(before, after *policyfile.Policies, ofVM, ofGroup scheduleReader) (changes []scheduleChange) {
+	add := func(kind policyfile.Kind, read scheduleReader) {
+		for _, name := range slices.Sorted(maps.Keys(setOf(append(before.Names(kind), after.Names(kind)...)))) {
+			if was, is := read(before, name), read(after, name); was != is {
+				changes = append(changes, scheduleChange{kind, name, was, is})
+			}
 		}
 	}
-	for _, name := range names(policyfile.Group) {
-		if was, is := before.GroupSchedule(name), after.GroupSchedule(name); was != is {
-			changes = append(changes, scheduleChange{0, was, is})
-		}
-	}
+	add(policyfile.VM, ofVM)
+	add(policyfile.Group, ofGroup)
 	return changes
+}
+
+// scheduleChanges returns those of backups.
+func (m *Commands) scheduleChanges(after *policyfile.Policies) []scheduleChange {
+	return changesOf(m.cfg.Placement.Policies(), after, (*policyfile.Policies).Schedule, (*policyfile.Policies).GroupSchedule)
+}
+
+// vmOf returns 0 for a group, or for a VM that the pool does not have.
+func (m *Commands) vmOf(c scheduleChange) model.VMID {
+	if c.kind != policyfile.VM {
+		return 0
+	}
+	return m.node.FindVM(c.name)
 }
 
 // destinationSurvey is what the hosts have answered when they were asked for their backup destinations.
@@ -127,11 +139,12 @@ func (c scheduleChange) addedDestinations() []string {
 func (m *Commands) admitSchedules(via api.Via, p *runner.Plan, after *policyfile.Policies, survey destinationSurvey) error {
 	warnings := m.unscheduledWarnings(after)
 	for _, c := range m.scheduleChanges(after) {
-		if c.vm == 0 {
+		vm := m.vmOf(c)
+		if vm == 0 {
 			continue
 		}
-		if c.after.KeepsLessThan(c.before) && backup.Read(m.node, c.vm).HasBackups() {
-			if name := m.node.VMName(c.vm); via == api.ViaBrowser { // a browser cannot lose data
+		if c.after.KeepsLessThan(c.before) && backup.Read(m.node, vm).HasBackups() {
+			if name := m.node.VMName(vm); via == api.ViaBrowser { // a browser cannot lose data
 				return runner.Refuse(model.CodeInvalid, "That would delete backups of "+name+", which the console may not do. Use the command line.", p.Command)
 			}
 			if c.after.To != "" {
@@ -139,7 +152,7 @@ func (m *Commands) admitSchedules(via api.Via, p *runner.Plan, after *policyfile
 			}
 		}
 		for _, name := range c.addedDestinations() {
-			warnings = append(warnings, m.destinationWarnings(c.vm, name, survey)...)
+			warnings = append(warnings, m.destinationWarnings(vm, name, survey)...)
 		}
 	}
 	slices.Sort(warnings)

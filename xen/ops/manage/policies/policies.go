@@ -87,6 +87,9 @@ func (m *Commands) planPolicies(
 	if err := m.admitSchedules(via, p, after, destinations); err != nil {
 		return nil, err
 	}
+	if err := m.admitSnapshotSchedules(p, snapshotChanges(before, after)); err != nil {
+		return nil, err
+	}
 	fields, err := m.addVMFields(p, r.GetSet())
 	if err != nil {
 		return nil, err
@@ -130,7 +133,7 @@ func (m *Commands) planPolicies(
 // needsAdmin reports whether a change of the policies can have backups or snapshots deleted. It goes by the effect, because a VM also
 // gets such a change with another group.
 func (m *Commands) needsAdmin(before, after *policyfile.Policies) bool {
-	return len(m.scheduleChanges(after)) > 0 || after.ExpiresSnapshotsSooner(before)
+	return len(m.scheduleChanges(after)) > 0 || len(snapshotChanges(before, after)) > 0 || after.ExpiresSnapshotsSooner(before)
 }
 
 // unchanged answers a command that asks for what is so already. Only a member with quorum knows that.

@@ -10,9 +10,10 @@ import { settingFields } from "./setting_fields.js";
 /** @typedef {import("./dialog.js").Action} Action */
 /** @typedef {"vms" | "groups" | "hosts"} Kind */
 
-/** A VM's backup schedule has a dialog of its own. */
+/** Each of a VM's schedules has a dialog of its own. */
 const schedule = settingFields("VM", /^backup-/);
-const keys = { vms: settingFields("VM", /^(?!backup-)/), groups: settingFields("group"), hosts: settingFields("host") };
+const snapshotSchedule = settingFields("VM", /^snapshot-(every|at|keep)/);
+const keys = { vms: settingFields("VM", /^(?!backup-|snapshot-(every|at|keep))/), groups: settingFields("group"), hosts: settingFields("host") };
 
 /**
  * @param {API.StatusResponse} status
@@ -99,6 +100,15 @@ export function setPolicies(status, kind, name, offered = keys[kind]) {
  */
 export function setSchedule(status, name) {
   return { ...setPolicies(status, "vms", name, schedule), id: "set-schedule", title: `Backups of ${name}`, role: "admin" };
+}
+
+/**
+ * @param {API.StatusResponse} status
+ * @param {string} name of a VM
+ * @returns {Action}
+ */
+export function setSnapshotSchedule(status, name) {
+  return { ...setPolicies(status, "vms", name, snapshotSchedule), id: "set-snapshot-schedule", title: `Snapshots of ${name}`, role: "admin" };
 }
 
 /**

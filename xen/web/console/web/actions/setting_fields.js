@@ -36,6 +36,10 @@ const presentation = {
   "backup-keep-daily": { label: "Daily backups to keep" },
   "backup-keep-weekly": { label: "Weekly backups to keep" },
   "backup-keep-monthly": { label: "Monthly backups to keep" },
+  "snapshot-keep": { label: "Snapshots to keep" },
+  "snapshot-keep-daily": { label: "Daily snapshots to keep" },
+  "snapshot-keep-weekly": { label: "Weekly snapshots to keep" },
+  "snapshot-keep-monthly": { label: "Monthly snapshots to keep" },
 };
 
 /**

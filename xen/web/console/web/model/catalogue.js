@@ -27,6 +27,8 @@ export const conditions = {
   "shutdown-overdue": { clearedBy: ["shutdown-overdue-cleared", "forgotten"], anySubject: false },
   "snapshot-damaged": { clearedBy: ["snapshot-stored", "forgotten"], anySubject: false },
   "snapshot-missing": { clearedBy: ["snapshot-stored", "forgotten"], anySubject: false },
+  "snapshot-not-taken": { clearedBy: ["snapshot-taken", "forgotten"], anySubject: false },
+  "snapshot-overdue": { clearedBy: ["snapshot-taken", "forgotten"], anySubject: false },
   "space-low": { clearedBy: ["space-restored"], anySubject: false },
   "split-brain": { clearedBy: ["split-brain-cleared", "forgotten"], anySubject: false },
   "stale-copy": { clearedBy: ["stale-copy-cleared", "forgotten"], anySubject: false },

@@ -77,7 +77,7 @@ export function vmPage({ status, operations }, name) {
           "div",
           null,
           card("Level", null, h("div.level-choice", null, dial(guestOf(vm)), h("p", null, levelMeaning[vm.level]))),
-          !vm.sharedDisk && loaded(snapshots, ({ snapshotsCard }) => snapshotsCard(vm)),
+          !vm.sharedDisk && loaded(snapshots, ({ snapshotsCard }) => snapshotsCard(vm, status)),
           operationsCard(operations.filter((operation) => operation.vm === name)),
           loaded(charts, ({ vmCharts }) => vmCharts(vm)),
           recentEvents(name),

@@ -1,20 +1,41 @@
 // The snapshots on a VM's page.
 
 import { actionButton } from "../actions/dialog.js";
+import { setSnapshotSchedule } from "../actions/policies.js";
 import { cloneVM, deleteSnapshot, revertSnapshot, takeSnapshot } from "../actions/snapshots.js";
 import { h } from "../core/dom.js";
-import { list, moment } from "../model/format.js";
+import { duration, list, moment, retention } from "../model/format.js";
 import { badge, card, table } from "./parts.js";
 
 const quiet = { class: "quiet" };
 
-/** @param {API.VM} vm */
-export function snapshotsCard({ name, snapshots }) {
+/**
+ * @param {API.VM} vm
+ * @param {API.StatusResponse} status
+ */
+export function snapshotsCard({ name, snapshots, snapshotSchedule }, status) {
   const rows = snapshots.toReversed().map((snapshot) => row(name, snapshot));
   return card(
     "Snapshots",
-    [actionButton(cloneVM(name), "Clone VM", quiet), actionButton(takeSnapshot(name), "Take", { ...quiet, icon: "plus" })],
+    [
+      actionButton(cloneVM(name), "Clone VM", quiet),
+      actionButton(setSnapshotSchedule(status, name), "Schedule", quiet),
+      actionButton(takeSnapshot(name), "Take", { ...quiet, icon: "plus" }),
+    ],
+    snapshotSchedule && scheduleLine(snapshotSchedule),
     rows.length > 0 ? table("Snapshots", ["Name", "Taken", "Stored on", ""], rows) : h("p.muted", null, "None. Take one before you change the guest."),
+  );
+}
+
+/** @param {API.Backups} schedule */
+function scheduleLine(schedule) {
+  const { everySeconds, next, failure, overdue } = schedule;
+  return h(
+    "p.sub",
+    null,
+    (failure || overdue) && [badge({ word: failure ? "Failing" : "Overdue", tone: "warn" }), " "],
+    `Every ${duration(1000 * everySeconds)}, keeping ${retention(schedule)}. `,
+    failure ? `Cannot be taken on ${failure}.` : ["Next: ", next ? moment(next) : "now"],
   );
 }
 
