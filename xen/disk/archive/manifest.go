@@ -2,6 +2,7 @@
 //
 //	manifest.json       the format's version, the VM, and the names and sizes of its disks
 //	disks/NAME/OFFSET   data of a disk, at an offset in bytes; what no piece covers is zeros
+//	disks/NAME/0OFFSET  empty, for sectors that were lost: see Lost
 //	checksum.xxh64      the XXH64 of all bytes before this member
 //
 // Only a complete archive has the last member, so one that was cut short is never taken for a backup. xen/FORMATS.md is the
@@ -53,6 +54,8 @@ type Manifest struct {
 	Disks   []Disk    `json:"disks"`
 	// Frozen says that the guest's agent had frozen its file systems at that instant, or used VSS.
 	Frozen bool `json:"frozen,omitempty"`
+	// Lost has the ranges that were saved as zeros. An archive begins before they are known, so a Reader has all only after Extract.
+	Lost []Lost `json:"lost,omitempty"`
 }
 
 // Disk is one of the guest's disks.
@@ -81,7 +84,7 @@ func (m *Manifest) validate() error {
 			return fmt.Errorf("disk %s has the invalid size %d", d.Name, d.Size)
 		}
 	}
-	return nil
+	return m.validateLost()
 }
 
 func header(name string, size int64, modified time.Time) *tar.Header {

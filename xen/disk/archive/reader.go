@@ -16,7 +16,7 @@ import (
 
 // Reader reads an archive.
 type Reader struct {
-	// Manifest is well-formed, but it is verified only when Extract has succeeded.
+	// Manifest is well-formed, but it is verified and has all lost ranges only when Extract has succeeded.
 	Manifest Manifest
 
 	source source
@@ -101,6 +101,10 @@ func (r *Reader) Extract(write func(disk int, b []byte, offset int64) error) err
 		if !valid {
 			return r.damaged(fmt.Errorf("its member %q of %d bytes belongs to no disk", h.Name, h.Size))
 		}
+		if h.Uname == lostOwner && len(r.Manifest.Lost) <= MaxLost { // verify refuses any more, or an invalid one
+			sectors, _ := strconv.ParseInt(h.Gname, 10, 64)
+			r.Manifest.Lost = append(r.Manifest.Lost, Lost{Disk: r.Manifest.Disks[disk].Name, Sector: offset / sector, Sectors: sectors})
+		}
 		if size := min(h.Size, 1<<20); size > int64(len(buffer)) {
 			buffer = make([]byte, size)
 		}
@@ -139,6 +143,9 @@ func (r *Reader) verify() error {
 	}
 	if !bytes.Equal(got, want) {
 		return r.damaged(errors.New("its checksum does not match"))
+	}
+	if err := r.Manifest.validateLost(); err != nil {
+		return r.damaged(err)
 	}
 	for {
 		n, err := s.Read(got)

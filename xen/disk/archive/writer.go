@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"time"
 
@@ -59,6 +60,23 @@ func (w *Writer) WriteAt(disk int, b []byte, offset int64) error {
 			continue
 		}
 		if err := w.member(diskFolder+d.Name+"/"+strconv.FormatInt(offset+int64(begin), 10), b[begin:min(len(b), at)], pieceTime); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// WriteLost lists ranges that were given as zeros because their data is lost, and that the manifest did not have.
+func (w *Writer) WriteLost(lost []Lost) error {
+	w.manifest.Lost = slices.Concat(w.manifest.Lost, lost)
+	if err := w.manifest.validateLost(); err != nil {
+		return fmt.Errorf("invalid manifest: %w", err)
+	}
+	for _, l := range lost {
+		// The leading zero keeps tar from extracting it over a piece with the same offset.
+		h := header(fmt.Sprintf("%s%s/0%d", diskFolder, l.Disk, l.Sector*sector), 0, pieceTime)
+		h.Uname, h.Gname = lostOwner, strconv.FormatInt(l.Sectors, 10)
+		if err := w.tar.WriteHeader(h); err != nil {
 			return err
 		}
 	}
