@@ -121,7 +121,7 @@ func (c *Closed) read(b []byte, at int64) error {
 		defer copy(b, whole)
 	}
 	if _, err := c.data.ReadAt(whole, at); err != nil {
-		return fmt.Errorf("read the disk: %w", err)
+		return fmt.Errorf("%w: %w", errUnread, err)
 	}
 	first, known := at/sums.Block, make([]sums.Sum, blocks)
 	if err := c.sums.Read(first, known); err != nil {

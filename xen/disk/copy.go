@@ -163,7 +163,8 @@ type damaged struct {
 	unread bool // the device cannot read it
 }
 
-func (d damage) Error() string     { return fmt.Sprintf("%v: at byte %d", ErrWrong, d[0].block*sums.Block) }
+// Error leaves out the position, which counts through all disks and so means nothing to an operator: see WrongAt.
+func (d damage) Error() string     { return ErrWrong.Error() }
 func (d damage) Is(err error) bool { return err == ErrWrong }
 
 // span returns the blocks from the first one to the last.

@@ -118,6 +118,16 @@ func Place(parts []Part, disk int, from int64) (at, n int64) {
 	return 0, 0
 }
 
+// Locate is the inverse of Place. n is 0 for a position that belongs to no disk.
+func Locate(parts []Part, at int64) (disk int, from, n int64) {
+	for _, p := range parts {
+		if in := at - p.At; in >= 0 && in < p.Size {
+			return p.Disk, p.From + in, p.Size - in
+		}
+	}
+	return 0, 0, 0
+}
+
 // Add returns the layout with another disk, which lies behind everything else. Errors wrap ErrLayout.
 func (l *Layout) Add(size int64) (Layout, error) {
 	if size <= 0 || size%Sector != 0 || size/l.Extent >= model.MaxExtents {

@@ -57,7 +57,7 @@ func Copy(ctx context.Context, from Source, disks []archive.Disk, to []Target, o
 		if to[i].Data == nil {
 			continue
 		}
-		if err := c.copyDisk(ctx, i, d.Size, to[i]); err != nil {
+		if err := c.copyDisk(ctx, i, d, to[i]); err != nil {
 			return fmt.Errorf("copy disk %s: %w", d.Name, err)
 		}
 	}
@@ -72,7 +72,8 @@ type copier struct {
 	done, total, unsynced int64 // bytes
 }
 
-func (c *copier) copyDisk(ctx context.Context, index int, size int64, to Target) error {
+func (c *copier) copyDisk(ctx context.Context, index int, d archive.Disk, to Target) error {
+	size := d.Size
 	for offset := int64(0); offset < size; {
 		at, contiguous := offset, to.Data.Size()-offset
 		if to.Parts != nil {
@@ -82,6 +83,7 @@ func (c *copier) copyDisk(ctx context.Context, index int, size int64, to Target)
 			return fmt.Errorf("its target ends after %d bytes of %d", offset, size)
 		}
 		p := &Piece{Disk: index, Offset: offset, Size: PieceBytes, Rest: size - offset, to: to, at: at, buffer: c.buffer}
+		p.name, p.mustVerify = d.Name, to.Sums == nil || c.Verify
 		p.Shorten(min(contiguous, size-offset))
 		if err := cmp.Or(c.from.Fill(p), context.Cause(ctx)); err != nil {
 			return err
@@ -128,7 +130,7 @@ func (c *copier) store(p *Piece) error {
 			return err
 		}
 	}
-	if p.to.Sums == nil || c.Verify {
+	if p.mustVerify && !p.verified {
 		if err := p.verify(); err != nil {
 			return err
 		}

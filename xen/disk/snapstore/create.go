@@ -1,6 +1,7 @@
 package snapstore
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"os"
@@ -11,18 +12,35 @@ import (
 	"holdfast/xen/disk/sums"
 )
 
+// Image is a Source that gives zeros for what it has lost, such as a volume.Image.
+type Image interface {
+	Source
+	Lost(disks []archive.Disk) []archive.Lost
+}
+
+// Take is Create for an image. The manifest gets its lost ranges.
+func (s *Store) Take(ctx context.Context, m Manifest, image Image, o Options) error {
+	return s.create(&m, func(to []Target) error {
+		err := Copy(ctx, image, m.Disks, to, o)
+		m.Lost = image.Lost(m.Disks)
+		return err
+	})
+}
+
 // Create stores a snapshot, unless this host has it. fill has to Copy its disks to the targets.
-func (s *Store) Create(m Manifest, fill func(to []Target) error) error {
+func (s *Store) Create(m Manifest, fill func(to []Target) error) error { return s.create(&m, fill) }
+
+func (s *Store) create(m *Manifest, fill func(to []Target) error) error {
 	if err := errors.Join(m.validate(), s.mounted()); err != nil {
 		return err
 	}
 	m.Format, m.Version = format, archive.Version
-	path := s.Path(&m)
+	path := s.Path(m)
 	if _, err := s.inspect(path); err == nil {
 		return s.files.SyncFolder(s.folder)
 	}
 	return s.withPartial(path+partialSuffix, func(partial string) error {
-		if err := s.write(partial, &m, fill); err != nil {
+		if err := s.write(partial, m, fill); err != nil {
 			return err
 		}
 		if err := s.erase(path); err != nil { // what is left of the same snapshot after damage
@@ -35,8 +53,7 @@ func (s *Store) Create(m Manifest, fill func(to []Target) error) error {
 
 // write makes a folder with all files of a snapshot, durably.
 func (s *Store) write(folder string, m *Manifest, fill func(to []Target) error) error {
-	text, err := json.MarshalIndent(m, "", "  ")
-	if err := errors.Join(err, os.MkdirAll(folder, 0o700), s.files.SyncFolder(filepath.Dir(s.folder))); err != nil {
+	if err := errors.Join(os.MkdirAll(folder, 0o700), s.files.SyncFolder(filepath.Dir(s.folder))); err != nil {
 		return err
 	}
 	var targets []Target
@@ -55,6 +72,10 @@ func (s *Store) write(folder string, m *Manifest, fill func(to []Target) error) 
 		targets = append(targets, Target{Data: data, Sums: sums.NewSequential(checksums), digests: sums.NewSequential(digests)})
 	}
 	if err := fill(targets); err != nil {
+		return err
+	}
+	text, err := json.MarshalIndent(m, "", "  ")
+	if err != nil {
 		return err
 	}
 	return s.files.WriteFile(filepath.Join(folder, manifestFile), text)

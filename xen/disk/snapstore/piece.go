@@ -34,12 +34,16 @@ type Piece struct {
 	// Rest is the most that Skip takes.
 	Rest int64
 
+	name      string // of the disk
 	to        Target
 	at        int64 // the position in the target
 	buffer    []byte
 	unwritten []int64    // the positions in buffer of the chunks that the target lacks
 	sums      []sums.Sum // of the whole blocks; nil: those of the target stay
 	digests   []sums.Sum // like sums, if the target keeps them
+
+	mustVerify, reflinked bool
+	verified              bool // the target has all of it, and that matches sums
 }
 
 // Shorten limits the size. A partial chunk at the end of a disk becomes a piece of its own, because it may not be fit for a reflink.
@@ -72,6 +76,7 @@ func (p *Piece) Take(from Reader, at int64) (err error) {
 		return nil
 	}
 	if p.sums, err = from.CloneTo(p.to.Data, p.at, at, p.Size); !errors.Is(err, errors.ErrUnsupported) {
+		p.reflinked = err == nil
 		p.takeDigests(from, at)
 		return err
 	}
@@ -118,7 +123,7 @@ func (p *Piece) Replace(in int64, from io.Reader) error {
 		return err
 	}
 	p.sum(in)
-	p.unwritten = append(p.unwritten, in)
+	p.unwritten, p.verified = append(p.unwritten, in), false
 	return nil
 }
 

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 
 	"holdfast/xen/disk"
+	"holdfast/xen/disk/archive"
 	"holdfast/xen/disk/claim"
 	"holdfast/xen/disk/device"
 	"holdfast/xen/disk/sums"
@@ -74,7 +75,7 @@ func (s *Snapshot) ReadAt(index int, b []byte, offset int64) error {
 	}
 	for i := 0; i < len(stored) && err == nil; i++ {
 		if stored[i] != 0 && stored[i] != sums.Of(BlockOf(b, i)) {
-			err = fmt.Errorf("%w: at byte %d", disk.ErrWrong, offset+int64(i)*sums.Block)
+			err = fmt.Errorf("%w in %s", disk.ErrWrong, archive.DescribeRange(s.Disks[index].Name, offset+int64(i)*sums.Block, int64(len(BlockOf(b, i)))))
 		}
 	}
 	if err != nil {

@@ -2,9 +2,9 @@ package snapstore
 
 import (
 	"errors"
-	"fmt"
 	"slices"
 
+	"holdfast/xen/disk/archive"
 	"holdfast/xen/disk/device"
 	"holdfast/xen/disk/sums"
 )
@@ -49,7 +49,7 @@ func (m *Manifest) spanOf(piece int) Span {
 
 func (m *Manifest) describe(piece int) string {
 	span := m.spanOf(piece)
-	return fmt.Sprintf("in the %d bytes of %s from byte %d on", span.Size, m.Disks[span.Disk].Name, span.Offset)
+	return "within " + archive.DescribeRange(m.Disks[span.Disk].Name, span.Offset, span.Size)
 }
 
 // BlockSums is the state of one block on one host.

@@ -3,6 +3,7 @@ package snapstore
 import (
 	"fmt"
 
+	"holdfast/xen/disk/archive"
 	"holdfast/xen/disk/sums"
 )
 
@@ -17,8 +18,24 @@ func (p *Piece) verify() error {
 	}
 	for i, sum := range p.sums {
 		if in := int64(i) * sums.Block; sum != 0 && sum != sums.Of(p.buffer[in:][:sums.Block]) {
-			return fmt.Errorf("the block at byte %d is damaged on this host", p.Offset+in)
+			return fmt.Errorf("%s are damaged on this host", p.describe(in, sums.Block))
 		}
 	}
 	return nil
+}
+
+// SharesDamage verifies a reflinked piece now, if it is to be verified at all, while its source can still replace its chunks.
+func (p *Piece) SharesDamage() bool {
+	if !p.mustVerify || !p.reflinked {
+		return false
+	}
+	p.verified = p.verify() == nil
+	return !p.verified
+}
+
+// String names the sectors of the piece.
+func (p *Piece) String() string { return p.describe(0, p.Size) }
+
+func (p *Piece) describe(in, size int64) string {
+	return archive.DescribeRange(p.name, p.Offset+in, size)
 }

@@ -42,6 +42,8 @@ type Entry struct {
 	Running bool      `json:"running,omitempty"`
 	Frozen  bool      `json:"frozen,omitempty"` // as in its manifest; an earlier release drops this
 	Bytes   int64     `json:"bytes"`
+	// Lost describes the lost sectors in its manifest, if there are any.
+	Lost string `json:"lost,omitempty"`
 	// Holders are the hosts that have its files. Each adds only itself.
 	Holders model.NodeSet `json:"holders"`
 	// Damaged are the holders with a bad block. Differing are those with a block that differs on another one, while neither has a

@@ -14,6 +14,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
 	"holdfast/xen/core/events"
+	"holdfast/xen/disk/archive"
 	"holdfast/xen/disk/claim"
 	"holdfast/xen/disk/snapstore"
 	"holdfast/xen/hypervisor"
@@ -271,7 +272,7 @@ func (k *Keeper) belongs(m *snapstore.Manifest) bool {
 
 func entryOf(m *snapstore.Manifest) Entry {
 	e := Entry{ID: m.ID, Name: m.Name, Note: m.Note, Author: m.Author, Time: m.Time, Expires: m.Expires}
-	e.Running, e.Frozen = m.Running, m.Frozen
+	e.Running, e.Frozen, e.Lost = m.Running, m.Frozen, archive.DescribeLost(m.Lost)
 	for _, d := range m.Disks {
 		e.Bytes += d.Size
 	}

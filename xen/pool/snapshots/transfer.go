@@ -73,7 +73,7 @@ func (s *transferService) register(c *cluster.Cluster, name string, answer answe
 // Take stores an image as a snapshot.
 func (s *transferService) Take(ctx context.Context, image *volume.Image, m snapstore.Manifest, o snapstore.Options) error {
 	s.newest.Store(m.Owner.VM, taken{m.ID, image.Tracker()})
-	return s.store.Create(m, func(to []snapstore.Target) error { return snapstore.Copy(ctx, image, m.Disks, to, o) })
+	return s.store.Take(ctx, m, image, o)
 }
 
 // Fetch stores a snapshot that another host has. local is this host's volume of the VM, or nil. After an error it can be repeated.

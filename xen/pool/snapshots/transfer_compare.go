@@ -132,7 +132,7 @@ func (r *repair) fetch(p *snapstore.Piece, ours digests, isOriginal func() bool)
 	var answer reply
 	err := exchange(r.conn, ours, &answer)
 	if answer.Unreadable && !isOriginal() {
-		return fmt.Errorf("the snapshot on the other host is damaged or unreadable in the %d bytes from %d on", p.Size, p.Offset)
+		return fmt.Errorf("the snapshot on the other host is damaged or unreadable within %v", p)
 	}
 	for in := int64(0); in < p.Size && err == nil; in += chunk {
 		if answer.Differs[in/chunk] {

@@ -13,6 +13,8 @@ import (
 	"github.com/klauspost/compress/gzip"
 
 	"holdfast/xen/disk"
+	"holdfast/xen/disk/archive"
+	"holdfast/xen/disk/layout"
 	"holdfast/xen/disk/sums"
 )
 
@@ -37,8 +39,8 @@ func (v *Volume) writeVersions(g *geometry, versions []disk.Version, suffix stri
 
 // archiveVersions returns a compressed tar archive with the file that each version would have on its own.
 func (v *Volume) archiveVersions(g *geometry, versions []disk.Version, suffix string) ([]byte, error) {
-	var archive bytes.Buffer
-	compressed, _ := gzip.NewWriterLevel(&archive, gzip.BestSpeed) // the level is valid
+	var packed bytes.Buffer
+	compressed, _ := gzip.NewWriterLevel(&packed, gzip.BestSpeed) // the level is valid
 	w := tar.NewWriter(compressed)
 	for _, version := range versions {
 		name := filepath.Base(v.versionPath(g, version)) + suffix
@@ -50,12 +52,18 @@ func (v *Volume) archiveVersions(g *geometry, versions []disk.Version, suffix st
 		}
 	}
 	err := errors.Join(w.Close(), compressed.Close())
-	return archive.Bytes(), err
+	return packed.Bytes(), err
 }
 
 func (g *geometry) describe(at int64) string {
 	d, offset := g.locate(at)
-	return fmt.Sprintf("byte %d of %s", offset, d.vdev)
+	return fmt.Sprintf("sector %d of %s", offset/disk.Sector, d.vdev)
+}
+
+// describeRange is describe for some bytes, as far as they are on the same disk.
+func (g *geometry) describeRange(at, size int64) string {
+	d, offset := g.locate(at)
+	return archive.DescribeRange(d.vdev, offset, min(size, d.Size-offset))
 }
 
 func (v *Volume) versionPath(g *geometry, version disk.Version) string {
@@ -66,10 +74,8 @@ func (v *Volume) versionPath(g *geometry, version disk.Version) string {
 
 // locate returns the guest's disk that has a byte of the copy, and the offset on it.
 func (g *geometry) locate(at int64) (d guestDisk, offset int64) {
-	for _, p := range g.parts {
-		if p.At <= at && at < p.At+p.Size && p.Disk < len(g.disks) {
-			d, offset = g.disks[p.Disk], p.From+at-p.At
-		}
+	if index, from, n := layout.Locate(g.parts, at); n > 0 && index < len(g.disks) {
+		d, offset = g.disks[index], from
 	}
 	d.vdev = cmp.Or(d.vdev, "disk")
 	return d, offset

@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/device"
 	"holdfast/xen/disk/layout"
-	"holdfast/xen/disk/snapstore"
 	"holdfast/xen/disk/view"
 )
 
@@ -34,6 +34,10 @@ type Image struct {
 
 	layoutHash   uint64
 	forgotChange bool // see planted.DaemonForgetsChange
+
+	salvager *salvager
+	mu       sync.Mutex
+	lost     []lostRange
 }
 
 // copyReader makes a copy an io.ReaderAt for whole sectors.
@@ -93,22 +97,21 @@ func (v *Volume) TakeImage(ctx context.Context, spillLimit int64, atInstant func
 		if err == nil {
 			err = v.checkClosedDoubts(ctx, image.closed, &g)
 		}
-		cfg.Disk = image.closed
-	case open != nil:
-		cfg.Disk = copyReader{open}
-	default:
+	case open == nil:
 		err = errNotOpen
 	}
 	if err != nil {
 		return nil, errors.Join(err, image.closeDisks())
 	}
-	cfg.Room = v.store.space.Room
+	image.salvager = newSalvager(&image.backgroundReader, g)
+	cfg.Disk, cfg.Room = image.salvager, v.store.space.Room
 	if free, err := device.Room(cfg.Folder); err == nil && spillLimit == 0 {
 		cfg.Limit = max(free/2, 1)
 	}
 	if image.view, err = view.New(cfg); err != nil {
 		return nil, errors.Join(err, image.closeDisks())
 	}
+	image.salvager.untouched, image.salvager.abandoned = image.view.Untouched, image.view.Failed()
 	go image.freeWhenFailed()
 	var refusal error
 	if err := v.node.Do(func() {
@@ -224,7 +227,7 @@ func (r *backgroundReader) closeDisks() error {
 }
 
 // Next reads a part of a disk from an offset on, into b. It returns how many bytes it has passed; if sparse is set they are zeros,
-// may be more than b has, and b is not used.
+// may be more than b has, and b is not used. A bad block comes from any host that has it, or else reads as zeros: see Lost.
 // Each part can be read only once. The offset and the length of b must be multiples of view.Chunk.
 func (i *Image) Next(index int, offset int64, b []byte) (n int, sparse bool, err error) {
 	at, contiguous := layout.Place(i.parts, index, offset)
@@ -232,18 +235,16 @@ func (i *Image) Next(index int, offset int64, b []byte) (n int, sparse bool, err
 	if size == 0 {
 		return 0, false, fmt.Errorf("disk %d has no byte %d", index, offset)
 	}
-	read := func(from snapstore.Reader) (err error) {
-		if hole := from.SparseBytes(at, contiguous) / size * size; hole > 0 && i.view.Untouched(at, hole) {
+	err = i.access(func() (err error) {
+		if hole := i.salvager.SparseBytes(at, contiguous) / size * size; hole > 0 && i.view.Untouched(at, hole) {
 			size, sparse = hole, true
 		} else if sparse = hole > 0 && i.view.Untouched(at, size); !sparse {
 			_, err = i.view.ReadAt(b[:size], at)
 		}
 		return err
-	}
-	if i.closed != nil {
-		err = read(i.closed)
-	} else {
-		err = i.withOpen(func(c *disk.Copy) error { return read(copyReader{c}) })
+	})
+	if err == nil && !sparse {
+		err = i.mend(b[:size], at)
 	}
 	if failure := i.view.Err(); failure != nil {
 		return 0, false, failure

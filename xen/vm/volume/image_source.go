@@ -42,6 +42,14 @@ func (r *backgroundReader) read(do func(snapstore.Reader) error) error {
 	return r.paced(func(c *disk.Copy) error { return do(copyReader{c}) })
 }
 
+// access runs something that uses the copy, without pauses for the guest.
+func (r *backgroundReader) access(do func() error) error {
+	if r.closed != nil {
+		return do()
+	}
+	return r.withOpen(func(*disk.Copy) error { return do() })
+}
+
 // paced is withOpen with pauses for the guest.
 func (r *backgroundReader) paced(do func(*disk.Copy) error) error {
 	if r.busy >= burst {
@@ -80,8 +88,8 @@ func (r *backgroundReader) checkDurable() error {
 	return r.withOpen((*disk.Copy).CheckDurable)
 }
 
-// Fill implements snapstore.Source. It takes the disk as it is, and then replaces the chunks that have been preserved. One that is not
-// preserved by then cannot have been overwritten.
+// Fill implements snapstore.Source. It takes the disk as it is, and then replaces the chunks that have a bad block or have been
+// preserved. One that is not preserved by then cannot have been overwritten.
 func (i *Image) Fill(p *snapstore.Piece) error {
 	at, contiguous := layout.Place(i.parts, p.Disk, p.Offset)
 	if contiguous == 0 {
@@ -89,20 +97,38 @@ func (i *Image) Fill(p *snapstore.Piece) error {
 	}
 	p.Shorten(contiguous)
 	var skipped bool
-	err := i.read(func(from snapstore.Reader) error {
-		hole := from.SparseBytes(at, p.Rest)
+	err := i.read(func(snapstore.Reader) error {
+		hole := i.salvager.SparseBytes(at, p.Rest)
 		if skipped = i.view.Untouched(at, hole) && p.Skip(hole); skipped {
 			return nil
 		}
-		return p.Take(from, at)
+		return p.Take(i.salvager, at)
 	})
+	damaged := err == nil && p.SharesDamage()
 	for in := int64(0); in < p.Size && err == nil && !skipped; in += snapstore.Chunk {
-		if !i.view.Untouched(at+in, snapstore.Chunk) {
-			err = p.Replace(in, io.NewSectionReader(i.view, at+in, snapstore.Chunk))
+		if damaged || !i.view.Untouched(at+in, snapstore.Chunk) || i.salvager.unsettled(at+in, snapstore.Chunk) != nil {
+			err = p.Replace(in, io.NewSectionReader(mendedView{i}, at+in, snapstore.Chunk))
 		}
 	}
 	i.view.Release(at, p.Size)
 	return cmp.Or(i.view.Err(), err)
+}
+
+// mendedView reads each part of an image once, with its bad blocks mended.
+type mendedView struct{ image *Image }
+
+func (m mendedView) ReadAt(b []byte, at int64) (int, error) {
+	err := m.image.access(func() error {
+		_, err := m.image.view.ReadAt(b, at)
+		return err
+	})
+	if err == nil {
+		err = m.image.mend(b, at)
+	}
+	if err != nil {
+		return 0, err
+	}
+	return len(b), nil
 }
 
 // Finish implements snapstore.Source.

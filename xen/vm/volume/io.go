@@ -2,6 +2,7 @@ package volume
 
 import (
 	"errors"
+	"fmt"
 	"sync"
 
 	"holdfast/engine/model"
@@ -126,6 +127,9 @@ func (v *Volume) startDetached(do func(*disk.Copy) error) <-chan error {
 
 // completion returns the event for the end of an operation, and records its failure.
 func (v *Volume) completion(kind model.EventKind, id uint64, err error) model.Event {
+	if at, isWrong := disk.WrongAt(err); isWrong {
+		err = fmt.Errorf("%s: %w", v.describe(at), err)
+	}
 	if err != nil {
 		v.env.Failed("I/O on the copy", err)
 		v.copy.ioFailed = v.copy.ioFailed || kind == model.EventDisk && !errors.Is(err, errNotOpen)

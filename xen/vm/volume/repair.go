@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"io"
 	"slices"
 	"time"
 
@@ -55,12 +54,14 @@ type BlockRequest struct {
 	Marked []uint32     `json:"marked,omitempty"`
 }
 
-// BlockReply answers a BlockRequest. It leaves out the blocks that the host cannot read.
+// BlockReply answers a BlockRequest. It leaves out all blocks if the host's device has failed.
 type BlockReply struct {
 	// Data has the blocks that match, by number, and Different lists those in which the host has other data.
 	Data      map[int64][]byte  `json:"data,omitempty"`
 	Different []int64           `json:"different,omitempty"`
 	Sums      map[uint32]uint64 `json:"sums,omitempty"`
+	// Bad are the blocks that are bad there too, on a device that otherwise works.
+	Bad []int64 `json:"bad,omitempty"`
 	// FromSnapshots are those of Data that the host's copy does not have. They may also come from a former copy.
 	FromSnapshots []int64 `json:"fromSnapshots,omitempty"`
 	// Versions answers Doubts, by number. Record is that of the copy with them, or nil if it proves nothing.
@@ -142,7 +143,8 @@ func (s *scrubber) repairBlock(c *disk.Copy, block disk.BadBlock, data []byte, i
 	if err != nil {
 		return err
 	}
-	if !isCurrent && s.mayUndoWrite(block, versions, data) {
+	isAlone := s.inSync.Has(s.v.node.Self()) && (s.inSync & s.others).Empty()
+	if !isCurrent && s.v.mayUndoWrite(&s.geometry, isAlone, block, versions, data) {
 		return nil
 	}
 	if err := s.v.save(&s.geometry, ownContradicted, versions...); err != nil {
@@ -153,23 +155,18 @@ func (s *scrubber) repairBlock(c *disk.Copy, block disk.BadBlock, data []byte, i
 
 // mayUndoWrite reports whether a repair from an outdated copy or a snapshot could give the guest old data in place of an acknowledged
 // write. They match an outdated checksum too, so only the kind of difference tells damage from a write, unless another copy in sync has
-// had the block. The target of a resync has not got the block's contents, so it leaves the judgement to the source.
-func (s *scrubber) mayUndoWrite(block disk.BadBlock, versions []disk.Version, replacement []byte) bool {
+// had the block. The target of a resync has not got the block's contents, so it leaves the judgement to the source. isAlone says that
+// this is the only reachable copy in sync.
+func (v *Volume) mayUndoWrite(g *geometry, isAlone bool, block disk.BadBlock, versions []disk.Version, replacement []byte) bool {
 	if len(versions) == 0 || block.Shared && device.IsBlank(versions[0].Data) {
 		return block.MayBeNewer
 	}
 	present := versions[0]
-	d, _ := s.geometry.locate(present.At)
-	isAlone := s.inSync.Has(s.v.node.Self()) && (s.inSync & s.others).Empty()
-	if mayBeNewer := block.MayBeNewer || isAlone && !block.Shared && d.isOutside(s.v.store.cfg.Folder); !mayBeNewer {
+	d, _ := g.locate(present.At)
+	if mayBeNewer := block.MayBeNewer || isAlone && !block.Shared && d.isOutside(v.store.cfg.Folder); !mayBeNewer {
 		return false
 	}
-	repaired := slices.Clone(replacement)
-	for i := range len(repaired) / disk.Sector {
-		if block.Written>>i&1 != 0 {
-			copy(repaired[i*disk.Sector:][:disk.Sector], present.Data[i*disk.Sector:])
-		}
-	}
+	repaired := (&disk.Remains{BadBlock: block, Found: present.Data}).Complete(replacement)
 	return !bytes.Equal(repaired, present.Data) && !looksDamaged(disk.Doubt{Version: present, Other: repaired})
 }
 
@@ -216,7 +213,7 @@ func (v *Volume) ReadBlocks(ctx context.Context, q *BlockRequest) (*BlockReply, 
 	}
 	reply := &BlockReply{Data: map[int64][]byte{}, Sums: map[uint32]uint64{}}
 	readOpen := func(c *disk.Copy) error {
-		reply.fill(sectorReader(c.Peek), c.Head().Size, q.Blocks)
+		reply.fill(copyReader{c}, c.Head().Size, q.Blocks)
 		return nil
 	}
 	readClosed := func(c *disk.Closed) error {
@@ -271,15 +268,16 @@ func (o *opener) withClosed(do func(*disk.Closed) error) <-chan error {
 	return result
 }
 
-func (r *BlockReply) fill(from io.ReaderAt, size int64, blocks []disk.BadBlock) {
+func (r *BlockReply) fill(from salvageable, size int64, blocks []disk.BadBlock) {
 	for _, block := range blocks {
 		if block.Number < 0 || block.Number > (size-1)/sums.Block {
 			continue
 		}
 		at := block.Number * sums.Block
-		data := make([]byte, min(sums.Block, size-at))
-		switch _, err := from.ReadAt(data, at); {
+		switch data, remains, err := from.Salvage(block.Number); {
 		case err != nil:
+		case remains != nil:
+			r.Bad = append(r.Bad, block.Number)
 		case block.Matches(data):
 			r.Data[block.Number] = data
 		default:

@@ -61,6 +61,13 @@ func (t *Tracker) add(extents model.Bitmap) {
 	}
 }
 
+// addPosition adds the extent with a position of the copy. It is for the loop.
+func (t *Tracker) addPosition(at int64) {
+	if t.intent != nil {
+		t.intent.Extents.Set(uint32(at / disk.Sector / int64(t.v.head.ExtentSectors)))
+	}
+}
+
 // Intent returns that of the time since the tracker began, or nil if it is not known. It is not for the loop.
 func (t *Tracker) Intent() *Intent {
 	var marked model.Bitmap
