@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 
+	"holdfast/xen/base/iolock"
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/device"
 	"holdfast/xen/disk/snapstore"
@@ -40,7 +41,7 @@ type salvager struct {
 	// abandoned is closed when the reader has given up. It may be nil.
 	abandoned <-chan struct{}
 
-	searching sync.Mutex // is held during a search, and guards the data of all bad blocks
+	searching iolock.Mutex // is held during a search, and guards the data of all bad blocks
 
 	mu  sync.Mutex
 	bad map[int64]*badBlock // by number, until they are settled

@@ -1,6 +1,7 @@
 package volume
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"time"
@@ -124,6 +125,11 @@ func (s *salvager) search(blocks []*badBlock) map[*badBlock]answers {
 
 // ask gives some blocks the data that a host has for them, or else adds its answer to missing.
 func (s *salvager) ask(host model.NodeID, h holders, blocks []*badBlock, missing map[*badBlock]answers) error {
+	select {
+	case <-s.abandoned:
+		return context.Canceled
+	default:
+	}
 	v := s.reader.v
 	q := &BlockRequest{VM: v.env.ID}
 	for _, b := range blocks {
