@@ -64,6 +64,17 @@ func NewStage(p Place, id string) (*Stage, error) {
 // NewStage is the function of that name for a copy that is open.
 func (c *Copy) NewStage(p Place, id string) (*Stage, error) { return newStage(p, id, c.head.Size) }
 
+// NewStageWithoutCopy is NewStage for a copy that has gone, and is made anew before BeginRestore.
+func NewStageWithoutCopy(p Place, id string) (*Stage, error) {
+	if err := p.CheckMounted(); err != nil {
+		return nil, err
+	}
+	if err := errors.Join(os.MkdirAll(p.Folder, 0o700), p.devices().SyncFolder(filepath.Dir(p.Folder))); err != nil {
+		return nil, err
+	}
+	return newStage(p, id, layout.Size(p.Parts))
+}
+
 func newStage(p Place, id string, size int64) (*Stage, error) {
 	if size != layout.Size(p.Parts) { // completing that may zero the added part
 		return nil, errGrowing

@@ -52,7 +52,7 @@ func Of(r *v1.DoRequest, answer *v1.DoResponse) Goal {
 	case *v1.DoRequest_Restore:
 		return aboutVM(command.Restore, restored)
 	case *v1.DoRequest_RevertSnapshot:
-		return aboutVM(command.RevertSnapshot, reverted)
+		return aboutVM(command.RevertSnapshot, restored)
 	case *v1.DoRequest_RestoreBackup:
 		if as := command.RestoreBackup.As; as != nil {
 			return aboutVM(&v1.AboutVM{Vm: as.Name}, established)

@@ -162,23 +162,19 @@ func established(s *v1.StatusResponse, v *v1.VM) *v1.Operation {
 	return protected(s, v)
 }
 
+// restored does not wait for another copy that needs an operator.
 func restored(s *v1.StatusResponse, v *v1.VM) *v1.Operation {
-	progress := established(s, v)
-	if progress.State == v1.Operation_SUCCEEDED {
-		progress.Text = v.Name + " is restored. " + progress.Text
-	}
-	return progress
-}
-
-// reverted does not wait for another copy that needs an operator.
-func reverted(s *v1.StatusResponse, v *v1.VM) *v1.Operation {
 	for _, item := range s.ToDoItems {
 		unusable := item.Code == "COPY_UNUSABLE" || item.Code == "DEVICE_UNRECOGNIZED"
 		if unusable && item.Vm == v.Name && item.Member == v.OtherCopy && v.State == v1.VM_ONE_COPY {
 			return succeeded(fmt.Sprintf("%s is restored, and runs on %s with only one copy: %s", v.Name, v.RunsOn, item.Text))
 		}
 	}
-	return restored(s, v)
+	progress := established(s, v)
+	if progress.State == v1.Operation_SUCCEEDED {
+		progress.Text = v.Name + " is restored. " + progress.Text
+	}
+	return progress
 }
 
 func grown(s *v1.StatusResponse, v *v1.VM) *v1.Operation {

@@ -162,6 +162,20 @@ func (i Import) Remove(claims *claim.Table) error {
 	return nil
 }
 
+// Remake durably makes an empty File of an import that was kept, in place of one that is lost. It is there with its size, or not at all.
+func Remake(file string, size int64) error {
+	folder, partial := filepath.Dir(file), file+".partial"
+	if err := errors.Join(os.MkdirAll(folder, 0o700), Import(folder).removeMarker(filepath.Base(partial))); err != nil {
+		return err
+	}
+	if err := errors.Join(createFile(partial, size), Sync(partial)); err != nil {
+		return err
+	}
+	area := filepath.Dir(folder)
+	linked := os.Link(partial, file) // unlike a rename, that replaces nothing
+	return errors.Join(linked, Import(folder).removeMarker(filepath.Base(partial)), Sync(folder, area, filepath.Dir(area)))
+}
+
 func (i Import) removeMarker(marker string) error {
 	if err := os.Remove(i.path(marker)); !errors.Is(err, fs.ErrNotExist) {
 		return err

@@ -25,6 +25,7 @@ type role struct {
 	self       model.NodeID
 	host       string // its name
 	chosen     bool   // the copy is judged as if an operator had chosen it, which gives it a place here again
+	restored   bool   // a restore is about to replace all its data
 	running    bool   // the guest runs here
 	past       model.Gen
 	forgotten  bool         // the rest is about no VM, or about the next one with its number

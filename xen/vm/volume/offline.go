@@ -41,6 +41,9 @@ type offlineGuard struct {
 	closedAt time.Time
 	// noBaseline is why the last attempt to take one has failed, or nil. See failure.
 	noBaseline error
+	// gone says that noBaseline is the error of a copy that has gone. notRemade is why a restore could not make that anew, or nil.
+	gone      bool
+	notRemade error
 	// unrecognized is why the last check did not look at the disks, or nil.
 	unrecognized error
 
@@ -159,7 +162,8 @@ func (g *offlineGuard) advance() {
 		}
 		// A copy that was gone is left to the engine once that opens it, because it has to be resynced.
 		remade := lacksCopy(g.noBaseline) && v.copy.request != 0 && v.copy.err == nil
-		retries := g.failure(&c) != nil && !remade && node.Due(g.polledAt, baselinePollInterval)
+		_, restores := v.ownPendingRestore(&c)
+		retries := g.failure(&c) != nil && (!remade || restores) && node.Due(g.polledAt, baselinePollInterval)
 		if !c.Off {
 			v.opener.writers.Reset() // nothing guards the copy of a running VM
 		}
@@ -237,7 +241,11 @@ func (g *offlineGuard) takeBaseline(gen model.Gen) {
 	})
 	var b *disk.Baseline
 	c, self := v.env.Config(), v.node.Self()
-	g.run(func(_ context.Context, o *opener) (err error) {
+	kept, restores := v.ownPendingRestore(&c)
+	permit := v.restorePermit(kept)
+	var gone bool
+	var notRemade error
+	take := func(o *opener) (err error) {
 		// A new VM is in sync on its host alone, and has no copy until that is first opened.
 		counted := c.Off && c.InSync.Has(self) && (c.InSync.Len() > 1 || exists(o.place.CounterFile))
 		// A baseline would keep the engine from opening a copy that was made anew, and so from finding out that it is blank.
@@ -265,7 +273,24 @@ func (g *offlineGuard) takeBaseline(gen model.Gen) {
 			o.writers.Reset()
 		}
 		return err
+	}
+	g.run(func(_ context.Context, o *opener) error {
+		err := take(o)
+		if gone = b == nil && o.isGone(&r, err); !gone || !restores {
+			return err
+		}
+		if notRemade = o.admitRestored(r); notRemade == nil {
+			notRemade = o.takeStage(permit, kept.Restore)
+		}
+		if notRemade != nil {
+			return err
+		}
+		return take(o)
 	}, func(err error) {
+		if notRemade != nil && g.notRemade == nil {
+			v.env.Say(events.RestoreStuck, events.Reason(notRemade))
+		}
+		g.gone, g.notRemade = gone, notRemade
 		if g.noBaseline == nil {
 			v.env.Failed("take the baseline of the copy", err)
 		}

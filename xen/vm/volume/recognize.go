@@ -3,8 +3,6 @@ package volume
 import (
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 
@@ -14,7 +12,6 @@ import (
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/claim"
 	"holdfast/xen/disk/layout"
-	"holdfast/xen/disk/staging"
 	"holdfast/xen/vm/recovery"
 )
 
@@ -66,9 +63,7 @@ func (o *opener) hasLostImport(f *finding, r *role) bool {
 		if d.Own == "" {
 			continue
 		}
-		path := o.deviceClaim(f, r, i).Path
-		_, imported := staging.In(o.cfg.Folder).Find(filepath.Dir(path), o.owner.Name)
-		if _, err := os.Lstat(path); !imported || !errors.Is(err, fs.ErrNotExist) {
+		if !o.isLostImport(o.deviceClaim(f, r, i).Path) {
 			return false
 		}
 	}

@@ -80,7 +80,7 @@ func (o *opener) openRecorded(r *role) (*disk.Copy, *model.CopyRecord, error) {
 
 // prepare stores the record before the opening creates any file, so that no blank one is ever taken for data.
 func (o *opener) prepare(f *finding, record *storedRecord, r *role) error {
-	if len(f.missing) > 0 && len(f.missing) < len(r.disks) && r.inSync() {
+	if len(f.missing) > 0 && len(f.missing) < len(r.disks) && r.inSync() && !r.restored {
 		return fmt.Errorf("%s is missing. Put it back, or start the VM from another copy with holdfast force-start", f.missing[0])
 	}
 	o.place.Stale = o.place.Stale || len(f.missing) > 0

@@ -65,10 +65,19 @@ func PendingRestore(n *node.Node, c *pool.Config) (kept KeptCopy, pending bool) 
 	return kept, pending && kept.Restore != ""
 }
 
+// ownPendingRestore is PendingRestore for one that is to be written on this host.
+func (v *Volume) ownPendingRestore(c *pool.Config) (kept KeptCopy, pending bool) {
+	kept, pending = PendingRestore(v.node, c)
+	return kept, pending && kept.Host == v.node.Self()
+}
+
 // Restore returns the status of the restore with an ID.
 func (v *Volume) Restore(id string) RestoreStatus {
 	r := &v.restore
-	if r.id != id || v.offline.baseline == nil {
+	if v.offline.baseline == nil {
+		return RestoreStatus{Err: v.offline.notRemade}
+	}
+	if r.id != id {
 		return RestoreStatus{}
 	}
 	return RestoreStatus{Percent: r.percent.Load(), Written: r.written, Err: r.err}
@@ -101,8 +110,8 @@ func (v *Volume) stuckRestore() error {
 // not take that for a change from dom0. The guard must have no job.
 func (g *offlineGuard) advanceRestore(c *pool.Config) bool {
 	v, r := g.v, &g.v.restore
-	kept, pending := PendingRestore(v.node, c)
-	if !pending || kept.Host != v.node.Self() || kept.Gen < g.baseline.Gen {
+	kept, pending := v.ownPendingRestore(c)
+	if !pending || kept.Gen < g.baseline.Gen {
 		return false
 	}
 	if r.id != kept.Restore {
@@ -114,10 +123,9 @@ func (g *offlineGuard) advanceRestore(c *pool.Config) bool {
 	}
 	v.loseImage(errors.New("the VM is being restored"))
 	percent := r.percent
-	permit, _ := mirror.Gate(&model.Proof{Confirmed: kept.Host == v.node.Self()})
-	role := v.role()
+	permit, role := v.restorePermit(kept), v.role()
 	g.run(func(ctx context.Context, o *opener) error {
-		if err := o.admitChosen(&role); err != nil {
+		if err := o.admitRestored(role); err != nil {
 			return err
 		}
 		return o.restore(ctx, permit, kept.Restore, percent)
@@ -130,11 +138,21 @@ func (g *offlineGuard) advanceRestore(c *pool.Config) bool {
 	return true
 }
 
-func (o *opener) restore(ctx context.Context, permit mirror.Permit, id string, percent *atomic.Uint32) error {
+func (v *Volume) restorePermit(kept KeptCopy) mirror.Permit {
+	permit, _ := mirror.Gate(&model.Proof{Confirmed: kept.Host == v.node.Self()})
+	return permit
+}
+
+// takeStage has a stage replace the copy. From then on, any opening completes the restore. It may be repeated.
+func (o *opener) takeStage(permit mirror.Permit, id string) error {
 	if err := errors.Join(o.held.Close(), beginRestore(permit, o.place, id)); err != nil {
 		return err
 	}
-	if err := o.recordPartial(false); err != nil { // from here on, any opening completes the restore
+	return o.recordPartial(false)
+}
+
+func (o *opener) restore(ctx context.Context, permit mirror.Permit, id string, percent *atomic.Uint32) error {
+	if err := o.takeStage(permit, id); err != nil {
 		return err
 	}
 	restored, err := continueRestore(ctx, o.place, func(done, total int64) { percent.Store(uint32(100 * done / total)) })
@@ -209,8 +227,8 @@ func (v *Volume) NewStage() (*Stage, error) {
 	<-addJob(v.opener.queue, func() {
 		if o := v.opener; o.copy != nil {
 			s.file, err = o.copy.NewStage(o.place, s.ID)
-		} else {
-			s.file, err = disk.NewStage(o.place, s.ID)
+		} else if s.file, err = disk.NewStage(o.place, s.ID); lacksCopy(err) {
+			s.file, err = disk.NewStageWithoutCopy(o.place, s.ID)
 		}
 	})
 	if err != nil {
@@ -226,8 +244,10 @@ func (s *Stage) Hold() {
 	s.v.offline.endReading()
 }
 
-// Holds reports whether the copy has been closed ever since Hold. It is for the loop.
-func (s *Stage) Holds() bool { return s.v.Closed() && s.v.offline.baseline == s.v.restore.held }
+// Holds reports whether the copy has been closed ever since Hold, or has gone. It is for the loop.
+func (s *Stage) Holds() bool {
+	return s.v.Closed() && s.v.offline.baseline == s.v.restore.held || s.v.Gone()
+}
 
 // Fits reports whether the copy is still laid out like the stage. It is for the loop.
 func (s *Stage) Fits() bool { return slices.Equal(s.parts, s.v.parts) }
