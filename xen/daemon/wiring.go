@@ -21,6 +21,7 @@ import (
 	"holdfast/xen/core/metrics"
 	"holdfast/xen/core/node"
 	"holdfast/xen/core/todo"
+	"holdfast/xen/disk/archive"
 	"holdfast/xen/member/journal"
 	"holdfast/xen/member/link"
 	"holdfast/xen/observe/audit"
@@ -290,7 +291,7 @@ func (p *parts) openManagement(cfg *Config) {
 	p.backups = backup.New(backup.Config{
 		Node: p.node, Events: p.events, Metrics: p.metrics, Placement: p.placement, Pool: cfg.Pool, Destinations: p.folders,
 		Operations: p.operations,
-		Write: func(ctx context.Context, vm string, to io.Writer, progress func(uint32)) (time.Time, error) {
+		Write: func(ctx context.Context, vm string, to io.Writer, progress func(uint32)) (archive.Manifest, error) {
 			return p.manager.WriteBackup(ctx, vm, to, progress)
 		},
 		Snapshots: p.snapshots,

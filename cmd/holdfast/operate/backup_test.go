@@ -221,14 +221,14 @@ func testBackupOfAStoppedVM(t *testing.T) {
 	require.Equal(t, lastWritten, blocksIn(t, path), "the earlier backup stays")
 }
 
-// TestBackupRefusesCorruptData: the device returns something else than the guest wrote.
-func TestBackupRefusesCorruptData(t *testing.T) { daemontest.Virtual(t, testBackupRefusesCorruptData) }
+// TestBackupTakesNoCorruptData: the device returns something else than the guest wrote.
+func TestBackupTakesNoCorruptData(t *testing.T) { daemontest.Virtual(t, testBackupTakesNoCorruptData) }
 
-func testBackupRefusesCorruptData(t *testing.T) {
+func testBackupTakesNoCorruptData(t *testing.T) {
 	g := newDiskGuest(t, daemontest.Start(t), "ha")
 	g.writes(g.A, "B", 128)
 	g.fill(g.image, "X", 1)
-	out, stderr, code := holdfast(t, g.A.Socket, "backup", "db", os.DevNull)
-	require.Equal(t, exitRefused, code, out)
-	require.Contains(t, stderr, "wrong data")
+	path := filepath.Join(t.TempDir(), "db.tar")
+	succeeds(t, g.A, "backup", "db", path)
+	require.Equal(t, lastWritten, blocksIn(t, path))
 }

@@ -26,6 +26,7 @@ type submission struct {
 	presumesLoss              bool          // the command says that a host is lost; see riskNow
 	waited                    time.Duration // how much of within those have taken
 	postscript                string        // follows the text of a success, after a space
+	warning                   string        // is added to the member's own, unless that refuses
 }
 
 func (o *submission) flags(cmd *cobra.Command) {
@@ -60,6 +61,10 @@ func (o *submission) limited(ctx context.Context) (context.Context, context.Canc
 
 // finish prints an answer, and returns its exit code.
 func (o *submission) finish(answer *v1.DoResponse) error {
+	if o.warning != "" && answer.State != v1.DoResponse_REFUSED {
+		answer.Text += " " + o.warning
+		answer.Warning = strings.TrimSpace(answer.Warning + " " + o.warning)
+	}
 	if o.json {
 		if err := o.printJSON(answer); err != nil {
 			return err

@@ -2,6 +2,7 @@ package operate
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -14,6 +15,7 @@ import (
 	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
+	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/base/units"
 	"holdfast/xen/convert"
@@ -49,7 +51,7 @@ overwritten before the whole backup has been verified, and the present disks are
 the VM's name, or with --confirm VM. If the pool has no such VM, it is created on this host with the configuration in
 the backup. Under a new name its NICs are disconnected, unless you give --connected or --bridge.
 The backup of another VM, even one of the same name, replaces a VM's disks only with --backup-of.
-It may be compressed with gzip or zstd. With --dry-run, the whole backup is read and verified.
+It may be compressed with gzip or zstd. With --dry-run, the whole backup is read and verified, even while the VM runs.
 
 With --from, FILE is a backup as "holdfast backups" lists it. A VM that exists is shut down, and a new VM is created as
 by clone. A dry run does not read the backup's data.`,
@@ -93,7 +95,7 @@ func (r *restoring) run(ctx context.Context) error {
 	if r.path != "-" {
 		f, err := os.Open(r.path)
 		if err != nil {
-			return &Exit{exitRefused, "cannot read the backup: " + err.Error()}
+			return r.refuse("cannot read the backup: " + err.Error())
 		}
 		defer f.Close()
 		from = f
@@ -102,13 +104,13 @@ func (r *restoring) run(ctx context.Context) error {
 		return err
 	}
 	if of := r.backup.Manifest.VM; r.backupOf != "" && r.backupOf != of {
-		return r.exitUnchanged(exitRefused, fmt.Sprintf("this is a backup of %.80q, and not of %s; nothing was changed", of, r.backupOf))
+		return r.refuse(fmt.Sprintf("this is a backup of %.80q, and not of %s; nothing was changed", of, r.backupOf))
 	}
 	if r.dryRun {
 		if err := r.extract(ctx, nil); err != nil {
 			return r.unreadable(ctx, err)
 		}
-		fmt.Fprintln(r.Err, "The backup is intact.")
+		fmt.Fprintln(r.Err, cmp.Or(r.warning, "The backup is intact."))
 	}
 	status, err := r.status(ctx)
 	if err != nil {
@@ -161,6 +163,9 @@ func (r *restoring) extract(ctx context.Context, write func(disk int, b []byte, 
 	progress := r.meter()
 	defer progress.end()
 	_, err := interruptible(ctx, func() (any, error) { return nil, progress.extract("reading the backup", r.backup, write) })
+	if err == nil && len(r.backup.Manifest.Lost) > 0 {
+		r.warning = "The backup has zeros in " + archive.DescribeLost(r.backup.Manifest.Lost) + ", whose data is LOST."
+	}
 	return err
 }
 
@@ -168,7 +173,15 @@ func (r *restoring) unreadable(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return r.exitUnchanged(exitInterrupted, "interrupted; nothing was changed")
 	}
-	return r.exitUnchanged(exitRefused, fmt.Sprintf("cannot restore from %s: %v; nothing was changed", r.path, err))
+	return r.refuse(fmt.Sprintf("cannot restore from %s: %v; nothing was changed", r.path, err))
+}
+
+// refuse ends a command whose backup cannot be used. No member has refused it, so the answer for --json is made here.
+func (r *restoring) refuse(text string) error {
+	if r.json {
+		return r.finish(&v1.DoResponse{State: v1.DoResponse_REFUSED, Code: "INVALID", Text: text})
+	}
+	return r.exitUnchanged(exitRefused, text)
 }
 
 // replace restores the disks of a VM that the pool has.
@@ -178,10 +191,12 @@ func (r *restoring) replace(ctx context.Context, vm *v1.VM) error {
 			"created under another name", r.name)
 	}
 	if of := r.backup.Manifest.VM; of != r.name && r.backupOf == "" {
-		return r.exitUnchanged(exitRefused, fmt.Sprintf("this is a backup of %.80q, and not of %s; nothing was changed. "+
+		return r.refuse(fmt.Sprintf("this is a backup of %.80q, and not of %s; nothing was changed. "+
 			"To replace the disks of %[2]s with it anyway, add --backup-of %.80[1]q", of, r.name))
 	}
-	manifest, err := json.Marshal(r.backup.Manifest)
+	described := r.backup.Manifest
+	described.Lost = nil // the list may be too long for a request
+	manifest, err := json.Marshal(described)
 	if err != nil {
 		return err
 	}
@@ -190,6 +205,11 @@ func (r *restoring) replace(ctx context.Context, vm *v1.VM) error {
 	possible, err := r.send(ctx, request)
 	if err != nil {
 		return r.failed(ctx, err)
+	}
+	if r.dryRun && possible.Code == "NOT_OFF" { // that is how backups are verified
+		text := fmt.Sprintf("The backup is verified. Whether it can replace the disks of %s is checked after: %s. Nothing was changed.",
+			r.name, api.Command("stop", r.name))
+		possible = &v1.DoResponse{State: v1.DoResponse_POSSIBLE, Text: text}
 	}
 	if r.dryRun || possible.State != v1.DoResponse_POSSIBLE {
 		return r.finish(possible)

@@ -58,6 +58,9 @@ func (a *asking) printSnapshots(vms []*v1.VM) int {
 			if s.Frozen {
 				note = strings.TrimSpace("(frozen) " + note)
 			}
+			if s.Lost != "" {
+				note = strings.TrimSpace("(LOST: " + s.Lost + ") " + note)
+			}
 			rows = append(rows, []string{v.Name, s.Name, units.Time(s.Time.AsTime()), cmp.Or(s.Author, "-"), expires, hosts, note})
 			for _, host := range slices.Sorted(maps.Keys(s.Missing)) {
 				missing = append(missing, []string{v.Name, s.Name, host, s.Missing[host]})

@@ -47,7 +47,7 @@ var notices = []*Kind{
 		clearedBy("mended").alerting(),
 	notice(model.NoticeDiffers, Critical, "A scrub found that the disk of {vm} on {member} differs from the other copy, although it reported no error. It is being repaired from the other host. Check the disk and the memory of {member}."),
 	notice(model.NoticeRepaired, Detail, "The corrupt blocks on the disk of {vm} on {member} were repaired: {detail}."),
-	notice(model.NoticeUnmended, Critical, "Both copies of {vm}'s disk are corrupt in the same place: {detail}. What the VM cannot read there is lost. Replace the disks, and restore the data from a backup."),
+	notice(model.NoticeUnmended, Critical, "Both copies of {vm}'s disk are corrupt in the same place: {detail}. What the VM cannot read there is lost. Check the disks, and restore the files that were there from a backup."),
 	notice(model.NoticeResync, Detail, "Resync of the copy of {vm} on {member} has started.").flapping(),
 	notice(model.NoticeCopied, Detail, "Resync of the copy of {vm} on {member} has copied all data.").flapping(),
 	notice(model.NoticeAttached, Detail, "The copy of {vm} on {member} is in sync.").flapping(),
@@ -241,6 +241,7 @@ var (
 	BackupOverdue      = define("backup-overdue", Warning, "The scheduled backup of {vm} is overdue.").clearedBy("backup-stored", "forgotten").reportedAs(ProblemBackupOverdue)
 	BackupOverdueIn    = variant("backup-overdue", Warning, "The scheduled backup of {vm} to {destination} is overdue.")
 	BackupPruneFailed  = define("backup-prune-failed", Warning, "{host} could not delete old backups of {vm} in {destination}: {reason}.").alerting()
+	SectorsLost        = define("sectors-lost", Warning, "{what} of {vm} has zeros in {sectors}, whose data is lost. Restore the files that were there from an earlier backup.").alerting()
 	Restored           = define("restored", Normal, "The disks of {vm} were restored from a backup.").planned()
 	RestoreInterrupted = define("restore-interrupted", Warning, "A revert or restore of {vm} was interrupted on {member}, so its disks are as they were. Repeat the command.").copied()
 	Reverted           = variant("restored", Normal, "The disks of {vm} were reverted to a snapshot.")

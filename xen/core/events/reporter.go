@@ -110,6 +110,7 @@ func (r *reporter) report(notice *model.Notice) {
 	}
 	if notice.VM != 0 {
 		s.vm, s.other = n.VMName(notice.VM), n.MemberName(n.Pool().VM(notice.VM).Homes.Other(notice.Node))
+		s.detail = nameSectors(n, notice.VM, s.detail)
 		if n.Pool().VM(notice.VM).Gen == 0 {
 			s.vm = cmp.Or(r.vmNames[notice.VM], s.vm)
 		}

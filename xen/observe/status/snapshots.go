@@ -51,7 +51,7 @@ func (w *view) withoutReplaced(hosts model.NodeSet) model.NodeSet {
 func (w *view) addSnapshot(v *v1.VM, c *pool.Config, e *snapshots.Entry) {
 	s := &v1.VMSnapshot{
 		Id: e.ID, Name: e.Name, Note: e.Note, Author: e.Author, Time: timestamppb.New(e.Time), Running: e.Running, Bytes: uint64(e.Bytes),
-		Frozen: e.Frozen, Hosts: w.node.MemberNames(e.Intact()), Missing: map[string]string{}, Scheduled: e.IsScheduled(),
+		Frozen: e.Frozen, Lost: e.Lost, Hosts: w.node.MemberNames(e.Intact()), Missing: map[string]string{}, Scheduled: e.IsScheduled(),
 	}
 	if !e.Expires.IsZero() {
 		s.Expires = timestamppb.New(e.Expires)

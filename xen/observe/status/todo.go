@@ -115,7 +115,7 @@ func (w *view) memberToDo(m *v1.Member) (items []todo.Item) {
 	}
 	corrupt := w.cfg.Inventory.Corrupt(id)
 	for _, vm := range slices.Sorted(maps.Keys(corrupt)) {
-		text := fmt.Sprintf("%s cannot be read on %s. If %s needs that data, restore it from a backup: "+
+		text := fmt.Sprintf("%s cannot be read on %s. If %s needs that data, restore the files that were there from a backup: "+
 			"the sectors are readable again once they are rewritten.", corrupt[vm], m.Name, vm)
 		items = append(items, todo.CorruptSectors.Item(vm, m.Name, text))
 	}

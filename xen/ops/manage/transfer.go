@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"time"
 
 	"holdfast/engine/model"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/api/refusal"
+	"holdfast/xen/disk/archive"
 	"holdfast/xen/disk/view"
 	"holdfast/xen/ops/manage/backups"
 	"holdfast/xen/ops/manage/runner"
@@ -44,7 +44,7 @@ var passing = []string{
 }
 
 // WriteBackup is backup.Config.Write.
-func (m *Manager) WriteBackup(ctx context.Context, vm string, to io.Writer, progress func(percent uint32)) (instant time.Time, err error) {
+func (m *Manager) WriteBackup(ctx context.Context, vm string, to io.Writer, progress func(percent uint32)) (written archive.Manifest, err error) {
 	r := runner.Request{DoRequest: &v1.DoRequest{Order: &v1.DoRequest_Backup{Backup: &v1.Backup{Vm: vm}}}, Principal: api.Principal{Role: api.Admin}}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // ends abortWhenLost
@@ -53,9 +53,9 @@ func (m *Manager) WriteBackup(ctx context.Context, vm string, to io.Writer, prog
 		err = m.backups.ConfirmExposed(ctx, p)
 	}
 	if err == nil {
-		instant, err = m.backups.WriteBackup(ctx, r, p, to, progress)
+		written, err = m.backups.WriteBackup(ctx, r, p, to, progress)
 	}
-	return instant, explainToSchedule(ctx, err)
+	return written, explainToSchedule(ctx, err)
 }
 
 // TakeScheduledSnapshot is backup.Config.Snapshot.

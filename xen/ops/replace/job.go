@@ -24,8 +24,8 @@ type Job struct {
 	Shutdown  time.Duration
 	MustBeOff bool
 
-	// Keep takes the snapshot of the present disks. If it is nil, they are given up.
-	Keep func(context.Context) (snapshots.Entry, error)
+	// Keep takes the snapshot of the present disks. If it is nil, they are given up. verify says that they have not been read.
+	Keep func(ctx context.Context, verify bool) (snapshots.Entry, error)
 	// Check repeats the command's checks when the stage is full. CheckClosed runs in the loop, up to the very moment of the decision.
 	Check       func(context.Context) error
 	CheckClosed func() error

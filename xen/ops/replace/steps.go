@@ -133,8 +133,7 @@ func (r *run) readPresent(ctx context.Context, name string) error {
 	r.job.Say("The present disks are being verified.")
 	err := r.job.Disks.ReadAll(ctx, r.job.Percent)
 	if errors.Is(err, disk.ErrWrong) {
-		return fmt.Errorf("the present disks of %s cannot be kept, because they have a bad block that was not repaired (%w). "+
-			"Try again when the other copy is in sync, or give them up with --discard-present", name, err)
+		return fmt.Errorf("the present disks of %s cannot be kept without --discard-present: %w", name, err)
 	}
 	r.presentRead = err == nil // the VM may be off
 	return nil
@@ -151,7 +150,7 @@ func (r *run) keepPresent(ctx context.Context) error {
 	if err := r.node.Do(r.stage.Hold); err != nil || r.job.Keep == nil {
 		return err
 	}
-	entry, err := r.job.Keep(ctx)
+	entry, err := r.job.Keep(ctx, !r.presentRead && !planted.On(planted.DaemonBreaksBeforeMake))
 	if err != nil {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/core/events"
+	"holdfast/xen/disk/archive"
 	"holdfast/xen/pool/operations"
 	"holdfast/xen/pool/policyfile"
 )
@@ -52,8 +53,9 @@ type result struct {
 	destination   destination // as it was when the backup began
 	instant       time.Time
 	bytes         int64
-	mount         Mount // zero for a command
-	byDestination bool  // an error is the destination's, and not the VM's
+	lost          string // see Stored.Lost
+	mount         Mount  // zero for a command
+	byDestination bool   // an error is the destination's, and not the VM's
 }
 
 // attempt makes one backup, and records the outcome.
@@ -141,7 +143,8 @@ func (s *Scheduler) store(j *job) (r result, err error) {
 	}}
 	to.admit = func() error { return s.cfg.Destinations.checkReserve(d) }
 	defer to.close()
-	r.instant, err = s.cfg.Write(j.ctx, j.vm, to, j.progress)
+	written, err := s.cfg.Write(j.ctx, j.vm, to, j.progress)
+	r.instant, r.lost = written.Time, archive.DescribeLost(written.Lost)
 	if err == nil {
 		to.err = checkMounted() // it may have been unmounted just before the file was created
 	}
@@ -159,7 +162,7 @@ func (s *Scheduler) succeeded(j *job, stored result) {
 	var notPruned string
 	recorded := s.update(j, func(r *Record) {
 		at := r.At(j.To)
-		at.Last = Stored{Time: stored.instant.UTC(), Bytes: stored.bytes, To: j.To, Host: j.host, Verified: stored.verified}
+		at.Last = Stored{Time: stored.instant.UTC(), Bytes: stored.bytes, To: j.To, Host: j.host, Verified: stored.verified, Lost: stored.lost}
 		at.Failure, at.NoRetry = "", Attempt{}
 		if stored.verified {
 			at.Verified = time.Now().UTC()
@@ -183,7 +186,11 @@ func (s *Scheduler) succeeded(j *job, stored result) {
 // prune deletes the backups that a new one replaces. recorded is the present Standing.NotPruned.
 func (s *Scheduler) prune(j *job, stored result, recorded string) {
 	err := stored.doubt
-	if j.isSnapshot() {
+	if err == nil && stored.lost != "" {
+		err = fmt.Errorf("the newest one has zeros in %s, whose data only an older one may have. Pruning resumes once the VM has "+
+			"overwritten them", stored.lost)
+	}
+	if err == nil && j.isSnapshot() {
 		err = s.cfg.Snapshots.Prune(j.ctx, j.number, j.Schedule, stored.instant.In(j.zone))
 	} else if err == nil {
 		_, err = callDestination(j, func() (struct{}, error) {

@@ -48,7 +48,7 @@ func (s *Scheduler) StoreNow(ctx context.Context, vm, to string, progress func(p
 	if err == nil && stored.mount != (Mount{}) && !slices.Contains(j.mounts, stored.mount) {
 		s.recordMount(j, stored.mount)
 	}
-	return Stored{Time: stored.instant, Bytes: stored.bytes, To: to, Host: j.host, Verified: stored.verified}, stored.file, err
+	return Stored{Time: stored.instant, Bytes: stored.bytes, To: to, Host: j.host, Verified: stored.verified, Lost: stored.lost}, stored.file, err
 }
 
 // recordMount tries to remember where a folder is mounted. If the pool cannot decide, the next backup does that.

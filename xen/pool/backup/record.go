@@ -59,6 +59,8 @@ type Stored struct {
 	Host  string    `json:"host"`
 	// Verified says that it was read back, and matched its checksum.
 	Verified bool `json:"verified,omitempty"`
+	// Lost describes the sectors that it has as zeros, because no copy had them intact.
+	Lost string `json:"lost,omitempty"`
 }
 
 func recordKey(vm model.VMID) model.DocumentKey {

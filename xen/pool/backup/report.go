@@ -37,10 +37,14 @@ func (j *job) problem(reason string) string {
 }
 
 func (j *job) successText(stored result) string {
+	text := fmt.Sprintf("Backed up %s to %s: %s.", j.vm, j.To, units.Size(stored.bytes))
 	if j.isSnapshot() {
-		return "Took a snapshot of " + j.vm + "."
+		text = "Took a snapshot of " + j.vm + "."
 	}
-	return fmt.Sprintf("Backed up %s to %s: %s.", j.vm, j.To, units.Size(stored.bytes))
+	if stored.lost != "" {
+		text += " It has zeros in " + stored.lost + ", whose data is LOST."
+	}
+	return text
 }
 
 func (j *job) failureText(reason string) string {

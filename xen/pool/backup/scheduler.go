@@ -12,6 +12,7 @@ import (
 	"holdfast/xen/core/events"
 	"holdfast/xen/core/metrics"
 	"holdfast/xen/core/node"
+	"holdfast/xen/disk/archive"
 	"holdfast/xen/pool/cluster"
 	"holdfast/xen/pool/operations"
 	"holdfast/xen/pool/placement"
@@ -48,8 +49,8 @@ type Config struct {
 
 	Pool         string
 	Destinations *Registry
-	// Write writes a backup of a VM on this host, and returns its instant. It is called outside the loop.
-	Write func(ctx context.Context, vm string, to io.Writer, progress func(percent uint32)) (time.Time, error)
+	// Write writes a backup of a VM on this host, and returns its manifest. It is called outside the loop.
+	Write func(ctx context.Context, vm string, to io.Writer, progress func(percent uint32)) (archive.Manifest, error)
 	// Snapshot is like Write, for a scheduled snapshot. Snapshots deletes the old ones.
 	Snapshot  func(ctx context.Context, vm string, progress func(percent uint32)) (snapshots.Entry, error)
 	Snapshots *snapshots.Keeper

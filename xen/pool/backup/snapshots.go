@@ -47,5 +47,5 @@ func (s *Scheduler) produce(j *job) (result, error) {
 		return s.store(j)
 	}
 	e, err := s.cfg.Snapshot(j.ctx, j.vm, j.progress)
-	return result{instant: e.Time, bytes: e.Bytes}, err
+	return result{instant: e.Time, bytes: e.Bytes, lost: e.Lost}, err
 }

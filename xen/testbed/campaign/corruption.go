@@ -4,8 +4,11 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
+	"slices"
 	"syscall"
 	"time"
+
+	"holdfast/xen/disk/archive"
 )
 
 // corruption is damage to the block that a guest has just written, on one or both of its copies. The guest reads it at once, because
@@ -48,6 +51,9 @@ func (g *guest) sufferCorruption(x *write) bool {
 		return g.ctx.Err() == nil
 	}
 	g.corruption, g.data.damaged = nil, x
+	if !c.repairable {
+		w.beyondRepair = append(w.beyondRepair, x)
+	}
 	for _, m := range c.hosts {
 		c.apply(m, x)
 	}
@@ -98,4 +104,22 @@ func (g *guest) rewriteDamaged(data *dataset) bool {
 	}
 	data.damaged = nil
 	return true
+}
+
+// checkListedAsLost demands that a backup lists nothing as lost but blocks that were damaged in all copies. It returns their writes.
+func (w *world) checkListedAsLost(what string, m *archive.Manifest) writes {
+	listed := writes{}
+	for _, l := range m.Lost {
+		explains := func(x *write) bool {
+			block := archive.Lost{Disk: x.disk, Sector: int64(x.slot) * slotSize / 512, Sectors: blockSize / 512}
+			return l == block && x.at <= m.Time.Sub(w.began)
+		}
+		damaged := slices.DeleteFunc(slices.Clone(w.beyondRepair), func(x *write) bool { return !explains(x) })
+		if len(damaged) == 0 {
+			w.violate(RuleLost, "%s has given up %s, which a host had intact", what, archive.DescribeLost([]archive.Lost{l}))
+			continue
+		}
+		listed[damaged[len(damaged)-1]] = true
+	}
+	return listed
 }

@@ -61,6 +61,7 @@ func (w *world) readBackup(path string) (s diskState, instant time.Time) {
 		w.violate(RuleStale, "%s is no complete backup: %v", path, err)
 		return nil, instant
 	}
+	w.checkListedAsLost(path, &backup.Manifest)
 	s = diskState{}
 	for i, d := range backup.Manifest.Disks {
 		s[d.Name] = w.decodeDisk(path, d.Name, disks[i])

@@ -179,6 +179,7 @@ type ledger struct {
 	acknowledgedUnder map[[16]byte]writes
 
 	snapshots     []*snapshot // the oldest first
+	beyondRepair  []*write    // have been damaged in all copies, the oldest first
 	storedBackups []string    // the paths of those that operators have stored in destinations
 
 	// overrides counts how often quorum was overridden, and settledOverrides how many of these all members know of.

@@ -105,6 +105,7 @@ func (w *world) checkBackup(path string) {
 	w.scheduled.newest[v.name] = instant
 	w.readBackup(path) // for its check of each block
 	w.scan(data, found)
+	maps.Copy(found, w.checkListedAsLost(path, &backup.Manifest))
 	for _, p := range slices.Backward(w.scheduled.promises[v.name]) {
 		if !p.at.Before(instant) {
 			continue

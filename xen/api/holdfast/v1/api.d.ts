@@ -1059,6 +1059,7 @@ declare namespace API {
     hosts: string[];
     missing: Record<string, string>;
     scheduled: boolean;
+    lost: string;
   }
   interface TakeSnapshot {
     vm: string;

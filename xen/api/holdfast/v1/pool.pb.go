@@ -7464,6 +7464,7 @@ type VMSnapshot struct {
 	Hosts         []string               `protobuf:"bytes,9,rep,name=hosts,proto3" json:"hosts,omitempty"`                                                                                // those that have all of it
 	Missing       map[string]string      `protobuf:"bytes,10,rep,name=missing,proto3" json:"missing,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // why a host of the VM does not have it, by host
 	Scheduled     bool                   `protobuf:"varint,30,opt,name=scheduled,proto3" json:"scheduled,omitempty"`                                                                      // a schedule has taken it, and deletes it when it is no longer kept
+	Lost          string                 `protobuf:"bytes,15,opt,name=lost,proto3" json:"lost,omitempty"`                                                                                 // the sectors that no copy had intact, and that it has as zeros; empty: there are none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7580,6 +7581,13 @@ func (x *VMSnapshot) GetScheduled() bool {
 		return x.Scheduled
 	}
 	return false
+}
+
+func (x *VMSnapshot) GetLost() string {
+	if x != nil {
+		return x.Lost
+	}
+	return ""
 }
 
 // TakeSnapshot takes a snapshot. Its operation ends when each of the VM's hosts has it, or cannot get it now.
@@ -9611,7 +9619,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\fWaitResponse\x123\n" +
 	"\x06status\x18\x01 \x01(\v2\x1b.holdfast.v1.StatusResponseR\x06status\x12*\n" +
 	"\x06events\x18\x02 \x03(\v2\x12.holdfast.v1.EventR\x06events\x12\x12\n" +
-	"\x04anew\x18\x03 \x01(\bR\x04anew\"\xba\x03\n" +
+	"\x04anew\x18\x03 \x01(\bR\x04anew\"\xce\x03\n" +
 	"\n" +
 	"VMSnapshot\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
@@ -9626,7 +9634,8 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x05hosts\x18\t \x03(\tR\x05hosts\x12>\n" +
 	"\amissing\x18\n" +
 	" \x03(\v2$.holdfast.v1.VMSnapshot.MissingEntryR\amissing\x12\x1c\n" +
-	"\tscheduled\x18\x1e \x01(\bR\tscheduled\x1a:\n" +
+	"\tscheduled\x18\x1e \x01(\bR\tscheduled\x12\x12\n" +
+	"\x04lost\x18\x0f \x01(\tR\x04lost\x1a:\n" +
 	"\fMissingEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x85\x01\n" +

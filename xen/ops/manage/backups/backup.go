@@ -13,7 +13,6 @@ import (
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/base/units"
 	"holdfast/xen/core/events"
-	"holdfast/xen/disk"
 	"holdfast/xen/disk/archive"
 	"holdfast/xen/disk/view"
 	"holdfast/xen/ops/manage/runner"
@@ -55,7 +54,8 @@ func (m *Commands) backUp(ctx context.Context, r runner.Request, to io.Writer) (
 	p.Record = m.runner.BeginRecord(r, p)
 	ctx = p.Record.Cancellable(ctx)
 	counted, began := &countingWriter{to: to}, time.Now()
-	instant, err := m.WriteBackup(ctx, r, p, counted, p.Record.SetPercent)
+	written, err := m.WriteBackup(ctx, r, p, counted, p.Record.SetPercent)
+	instant := written.Time
 	if relay, buffers := to.(*bufio.Writer); buffers && err == nil { // it has not succeeded while its end is still here
 		err = relay.Flush()
 		counted.err = err
@@ -72,6 +72,7 @@ func (m *Commands) backUp(ctx context.Context, r runner.Request, to io.Writer) (
 		m.cfg.Events.ActionAs(events.BackupFailed, r.Principal.Name, p.VM, "", p.Action, text)
 		return nil, failTransfer(p, text)
 	}
+	m.warn(p, lostWarning(theBackup, p.VM, archive.DescribeLost(written.Lost)))
 	answer := p.Answer(v1.DoResponse_DONE, fmt.Sprintf("Backed up %s as of %s: %s in %s.",
 		p.VM, instant.Format("2006-01-02 15:04:05 MST"), units.Size(counted.n), time.Since(began).Round(100*time.Millisecond)))
 	answer.OrderId, answer.OperationId = r.OrderId, p.Record.ID()
@@ -114,28 +115,31 @@ func ExplainBackupFailure(ctx context.Context, err, sendErr error) string {
 			"Write the backup to a faster place, or make more space"
 	case errors.Is(err, view.ErrSlow):
 		return "it would have held up the VM's writes for too long. Repeat it when the disk is less busy"
-	case errors.Is(err, disk.ErrWrong):
-		return reason + ". Holdfast repairs that from the other copy while the VM runs; see holdfast events"
 	default:
 		return reason
 	}
 }
 
-// WriteBackup takes an image of a VM's disks, and writes it once no failover can take it back.
+// WriteBackup takes an image of a VM's disks, and writes it once no failover can take it back. The manifest has its lost ranges.
 func (m *Commands) WriteBackup(
 	ctx context.Context, r runner.Request, p *runner.Plan, to io.Writer, progress func(percent uint32),
-) (instant time.Time, err error) {
+) (archive.Manifest, error) {
 	image, manifest, err := m.committedImage(ctx, p, int64(min(r.GetBackup().SpillLimitBytes, math.MaxInt64)), func() error {
 		_, err := m.runner.Plan(r, m.PlanBackup) // the request may name a revision
 		return err
 	})
 	if err != nil {
-		return instant, err
+		return archive.Manifest{}, err
 	}
 	defer image.Close()
 	read := make(chan struct{})
 	go abortWhenLost(ctx, p, image, read)
-	return manifest.Time, writeImage(ctx, image, manifest, to, progress, read)
+	if err := writeImage(ctx, image, manifest, to, progress, read); err != nil {
+		return manifest, err
+	}
+	manifest.Lost = image.Lost(manifest.Disks)
+	m.announceLost(theBackup, p.VM, archive.DescribeLost(manifest.Lost))
+	return manifest, nil
 }
 
 // piece is data on its way from an image to an archive.
@@ -183,6 +187,9 @@ func writeImage(
 	}
 	if readErr != nil {
 		return readErr
+	}
+	if err := w.WriteLost(image.Lost(manifest.Disks)); err != nil {
+		return err
 	}
 	return w.Close()
 }

@@ -56,6 +56,7 @@ func (m *Commands) planStoreBackup(vm, to string, report backup.Report) (*runner
 		if file != "" {
 			p.Result += " Its name is " + file + "."
 		}
+		m.warn(p, lostWarning(theBackup, vm, stored.Lost))
 		if !stored.Verified {
 			p.Warning += " It was not read back, because the destination has no verify script."
 		}

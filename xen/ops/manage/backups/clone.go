@@ -60,19 +60,22 @@ func (m *Commands) inspectClone(ctx context.Context, r runner.Request) (runner.P
 // presentOrigin completes the origin of a clone of a VM's present disks. It must not be called in the loop.
 func (m *Commands) presentOrigin(clone *v1.CloneVM, from *imports.Origin) error {
 	var source *runner.Plan
-	from.Fill = func(ctx context.Context, p *runner.Plan, to []snapstore.Target, room func(int64) error) error {
+	from.Fill = func(ctx context.Context, p *runner.Plan, to []snapstore.Target, room func(int64) error) (string, error) {
 		if err := m.ConfirmExposed(ctx, source); err != nil {
-			return err
+			return "", err
 		}
 		image, manifest, err := m.committedImage(ctx, source, 0, nil)
 		if err != nil {
-			return err
+			return "", err
 		}
 		defer image.Close()
 		if !slices.Equal(manifest.Disks, from.Manifest.Disks) {
-			return runner.Refuse(model.CodeChanged, "The disks of "+source.VM+" have just changed. Repeat the command.", "")
+			return "", runner.Refuse(model.CodeChanged, "The disks of "+source.VM+" have just changed. Repeat the command.", "")
 		}
-		return m.copyDisks(ctx, p, image, manifest.Disks, to, room)
+		if err := m.copyDisks(ctx, p, image, manifest.Disks, to, room); err != nil {
+			return "", err
+		}
+		return m.announceLost(clonedData, p.VM, archive.DescribeLost(image.Lost(manifest.Disks))), nil
 	}
 	return cmp.Or(runner.InLoop(m.node, func() (err error) {
 		if source, err = m.PlanForVM(0, "clone", clone.GetVm()); err != nil {
@@ -116,15 +119,20 @@ func (m *Commands) snapshotOrigin(clone *v1.CloneVM, from *imports.Origin) error
 		defer stored.Close() // it was only read
 		return use(stored)
 	}
-	from.Fill = func(ctx context.Context, p *runner.Plan, to []snapstore.Target, room func(int64) error) error {
+	from.Fill = func(ctx context.Context, p *runner.Plan, to []snapstore.Target, room func(int64) error) (string, error) {
 		defer m.cfg.Snapshots.Pin(entry.ID)()
 		if err := m.cfg.Snapshots.Verify(ctx, entry.ID, p.SetPercent); err != nil {
-			return fmt.Errorf("could not read %s: %w", from.What, err)
+			return "", fmt.Errorf("could not read %s: %w", from.What, err)
 		}
-		return read(func(s *snapstore.Snapshot) error { return m.copyDisks(ctx, p, s, from.Manifest.Disks, to, room) })
+		err := read(func(s *snapstore.Snapshot) error { return m.copyDisks(ctx, p, s, from.Manifest.Disks, to, room) })
+		if err == nil {
+			m.announceLost(clonedData, p.VM, archive.DescribeLost(from.Manifest.Lost)) // the plan has the warning already
+		}
+		return "", err
 	}
 	return read(func(s *snapstore.Snapshot) error {
 		from.Manifest = s.Manifest.Manifest
+		from.Warning += lostWarning(clonedData, clone.GetAs().GetName(), archive.DescribeLost(s.Lost))
 		return nil
 	})
 }

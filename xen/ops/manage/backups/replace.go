@@ -41,6 +41,8 @@ type replacement struct {
 	// admitReplacement sets these.
 	disks   *volume.Volume
 	present snapshotSpec
+	// lostWarning is about the lost sectors that were known then. A backup may name them only at its end.
+	lostWarning string
 }
 
 // readyToReplace returns the homes of a VM that could replace its disks now.
@@ -103,6 +105,8 @@ func (m *Commands) admitReplacement(r runner.Request, p *runner.Plan, with *repl
 		if err := m.checkDisksFit(p, with.manifest, with.Indexes, with.What); err != nil {
 			return err
 		}
+		with.lostWarning = lostWarning(restoredData, p.VM, archive.DescribeLost(with.manifest.Lost))
+		p.Warning += with.lostWarning
 	}
 	if with.discardPresent {
 		p.Consequence += " Its present data will be LOST."
@@ -139,8 +143,10 @@ func (m *Commands) jobFor(r runner.Request, p *runner.Plan, with *replacement) *
 	}
 	job.CheckClosed = func() error { return m.checkCopyToReplace(p, with) }
 	if !with.discardPresent {
-		job.Keep = func(ctx context.Context) (snapshots.Entry, error) {
-			err := m.node.Do(func() { with.present.localOnly = m.node.Pool().VM(p.EngineCommand.VM).InSync.Len() == 1 })
+		job.Keep = func(ctx context.Context, verify bool) (snapshots.Entry, error) {
+			err := m.node.Do(func() {
+				with.present.localOnly, with.present.verify = m.node.Pool().VM(p.EngineCommand.VM).InSync.Len() == 1, verify
+			})
 			if err != nil {
 				return snapshots.Entry{}, err
 			}
@@ -154,6 +160,11 @@ func (m *Commands) jobFor(r runner.Request, p *runner.Plan, with *replacement) *
 func (m *Commands) endReplacement(p *runner.Plan, with *replacement, result replace.Result, err error) error {
 	if result.Kept != "" {
 		_ = m.node.Do(func() { p.Warning += fmt.Sprintf(" The previous data of %s is in the snapshot %s.", p.VM, result.Kept) })
+	}
+	if decided := result.Phase != activity.Staging && result.Phase != activity.Keeping; decided {
+		if warning := m.announceRestoredLost(p.VM, with.manifest); warning != with.lostWarning {
+			m.warn(p, warning)
+		}
 	}
 	conflict, isConflict := errors.AsType[*activity.Conflict](err)
 	untouched := result.Phase == activity.Staging || result.Phase == activity.Keeping && with.mustBeOff && !errors.Is(err, replace.ErrStartedFirst)
@@ -199,6 +210,9 @@ func (m *Commands) checkReplacement(p *runner.Plan, with *replacement) error {
 		if err := m.checkImage(p); err != nil {
 			return err
 		}
+		if failure := with.disks.Failure(); failure != "" {
+			return m.refuseToKeep(p, "cannot be used ("+failure+")")
+		}
 	}
 	return m.checkSnapshot(p, with.present)
 }
@@ -209,11 +223,13 @@ func (m *Commands) checkCopyToReplace(p *runner.Plan, with *replacement) error {
 	if _, err := m.mirroredDisks(p, &c, m.node.Self()); err != nil {
 		return err
 	}
-	switch notClosed, changed := c.Off && !with.disks.Closed(), m.cfg.Status.ChangedOn(&c); {
+	switch notClosed, changed := c.Off && !with.disks.Closed() && !with.disks.Gone(), m.cfg.Status.ChangedOn(&c); {
 	case !c.InSync.Has(m.node.Self()):
 		text := fmt.Sprintf("%s has %s, but its copy of %s is not in sync. Wait for its resync from %s. %s",
 			host, with.What, p.VM, events.List(m.node.MemberNames(c.InSync)), with.instead)
 		return runner.Refuse(model.CodeOtherHomeNotReady, text, status)
+	case with.disks.Gone() && !with.discardPresent:
+		return m.refuseToKeep(p, "is missing")
 	case notClosed && with.disks.Failure() != "":
 		text := fmt.Sprintf("The copy of %s on %s cannot be used: %s. Repair it. %s", p.VM, host, with.disks.Failure(), with.instead)
 		return runner.Refuse(model.CodeBusy, text, status)
@@ -225,6 +241,13 @@ func (m *Commands) checkCopyToReplace(p *runner.Plan, with *replacement) error {
 		return m.Explain(p, model.CodeChanged, "")
 	}
 	return m.CheckNoUnmanagedDomain(&c)
+}
+
+// refuseToKeep refuses a replacement that is to keep this host's copy, whose state is given as a predicate.
+func (m *Commands) refuseToKeep(p *runner.Plan, state string) error {
+	text := fmt.Sprintf("The copy of %s on %s %s, so it cannot be kept as a snapshot. To give up the present data, add --discard-present.",
+		p.VM, m.node.SelfName(), state)
+	return runner.Refuse(model.CodeInvalid, text, api.Command("status", p.VM))
 }
 
 // spaceToStage returns what it takes to stage some bytes, and then to write them to the VM's disks.

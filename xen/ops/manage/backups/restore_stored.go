@@ -121,14 +121,16 @@ func (b *storedBackup) extract(ctx context.Context, p *runner.Plan, write func(d
 		return errors.New("the backup has just been replaced with another one")
 	}
 	var read uint64
-	return file.Extract(func(disk int, data []byte, offset int64) error {
+	err = file.Extract(func(disk int, data []byte, offset int64) error {
 		read += uint64(len(data))
 		p.SetPercent(uint32(min(100, 100*read/b.bytes)))
 		return write(disk, data, offset)
 	})
+	b.manifest.Lost = file.Manifest.Lost
+	return err
 }
 
-// fillNew is origin.fill.
+// fillNew writes the disks of a new VM: see imports.Origin.
 func (b *storedBackup) fillNew(ctx context.Context, p *runner.Plan, to []snapstore.Target, room func(bytes int64) error) error {
 	unsynced := 0
 	return b.extract(ctx, p, func(index int, data []byte, offset int64) error {
@@ -218,6 +220,11 @@ func (m *Commands) inspectRestoreAsNew(ctx context.Context, r runner.Request, b 
 	if ejected {
 		from.Warning = " Its CD drives are empty, because discs are not part of a backup."
 	}
-	from.Fill = b.fillNew
+	from.Fill = func(ctx context.Context, p *runner.Plan, to []snapstore.Target, room func(bytes int64) error) (string, error) {
+		if err := b.fillNew(ctx, p, to, room); err != nil {
+			return "", err
+		}
+		return m.announceRestoredLost(p.VM, &b.manifest), nil
+	}
 	return m.imports.InspectDerived(ctx, b.As, from)
 }

@@ -14,6 +14,7 @@ import (
 	"holdfast/xen/base/names"
 	"holdfast/xen/base/units"
 	"holdfast/xen/core/events"
+	"holdfast/xen/disk"
 	"holdfast/xen/disk/claim"
 	"holdfast/xen/disk/space"
 	"holdfast/xen/disk/view"
@@ -38,6 +39,8 @@ type snapshotSpec struct {
 	// localOnly says not to wait for the other home.
 	localOnly bool
 	progress  func(percent uint32) // nil: the plan gets it
+	// verify has even reflinked data read, so that its bad blocks are replaced.
+	verify bool
 }
 
 func (m *Commands) inspectTakeSnapshot(ctx context.Context, r runner.Request) (runner.Planner, error) {
@@ -147,9 +150,13 @@ func (m *Commands) takeSnapshot(ctx context.Context, p *runner.Plan, spec snapsh
 		return e, err
 	case errors.Is(err, view.ErrFull):
 		return e, fmt.Errorf("the snapshot of %s failed: there was no space for the data that the VM overwrote meanwhile", p.VM)
+	case errors.Is(err, disk.ErrWrong) && spec.undo:
+		return e, fmt.Errorf("the present disks of %s cannot be kept without --discard-present: %w", p.VM, err)
 	case err != nil:
 		return e, fmt.Errorf("the snapshot of %s failed: %s", p.VM, ExplainBackupFailure(ctx, err, nil))
-	case !spec.localOnly:
+	}
+	m.warn(p, m.announceLost("The snapshot "+e.Name, p.VM, e.Lost))
+	if !spec.localOnly {
 		m.awaitOtherHome(ctx, p, e.ID)
 	}
 	return e, nil
@@ -172,6 +179,7 @@ func (m *Commands) storeSnapshot(ctx context.Context, p *runner.Plan, spec snaps
 	if spec.progress != nil {
 		r.Progress = spec.progress
 	}
+	r.Verify = spec.verify
 	if vm, _ := runner.InLoop(m.node, func() *guest.VM { return m.cfg.Guests.Find(p.EngineCommand.VM) }); vm != nil && vm.Volume() != nil {
 		vm.Volume().TrimIntent()
 	}

@@ -33,8 +33,9 @@ type Origin struct {
 	// Clone says that the disks come from this host, and may share its blocks. image names their VM, unless they are a snapshot.
 	Clone bool
 	Image string
-	// Fill writes the disks of the manifest, which read as zeros, and calls room before each write. It runs outside the loop.
-	Fill func(ctx context.Context, p *runner.Plan, to []snapstore.Target, room func(bytes int64) error) error
+	// Fill writes the disks of the manifest, which read as zeros, and calls room before each write. It runs outside the loop, and
+	// returns a further warning.
+	Fill func(ctx context.Context, p *runner.Plan, to []snapstore.Target, room func(bytes int64) error) (string, error)
 	// extract takes the place of fill if the VM comes from another hypervisor. It returns a further warning.
 	extract func(ctx context.Context, p *runner.Plan, paths []string) (string, error)
 	// added is called outside the loop when the pool has the VM. It may be nil.
@@ -205,5 +206,7 @@ func (m *Commands) fillDerived(ctx context.Context, p *runner.Plan, d *derivatio
 		}
 		disks = append(disks, snapstore.Target{Data: disk, Sums: sums.NewSequential(checksums)})
 	}
-	return d.Fill(ctx, p, disks, grant.Use)
+	warning, err := d.Fill(ctx, p, disks, grant.Use)
+	d.Warning += warning
+	return err
 }

@@ -44,13 +44,18 @@ function scheduleLine(schedule) {
  * @param {API.VMSnapshot} snapshot
  */
 function row(vm, snapshot) {
-  const { id, name, note, time, author, expires, hosts, missing, frozen } = snapshot;
+  const { id, name, note, time, author, expires, hosts, missing, frozen, lost } = snapshot;
   const reasons = Object.entries(missing).map(([host, reason]) => h("p.sub", null, `Not on ${host}: ${reason}`));
   return {
     key: id,
     attributes: { "data-snapshot": name },
     cells: [
-      [name, note && h("p.sub", null, note), frozen && h("p.sub", null, "File systems frozen")],
+      [
+        name,
+        note && h("p.sub", null, note),
+        frozen && h("p.sub", null, "File systems frozen"),
+        lost && h("p.sub", null, badge({ word: "Data lost", tone: "bad" }), ` It has zeros in ${lost}.`),
+      ],
       h("div", null, moment(time), author && h("p.sub", null, `By ${author}`), expires && h("p.sub", null, `Expires ${moment(expires)}`)),
       h("div", null, list(hosts) || badge({ word: "No host", tone: "bad" }), reasons),
       [
