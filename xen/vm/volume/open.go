@@ -21,7 +21,7 @@ type copyState struct {
 	open     *disk.Copy // nil: closed, or being opened
 	request  uint64     // the ID of the EffectOpen that is wanted; 0: none is
 	ioFailed bool       // an operation has failed since the copy was opened
-	blank    bool       // the opening has found none of the VM's data
+	blank    bool       // it has none of the VM's data
 	err      error      // why it could not be opened the last time
 	errSince time.Time
 	record   *model.CopyRecord // what the opening has found, until the engine is told
@@ -113,7 +113,7 @@ func (v *Volume) opened(id uint64, c *disk.Copy, err error) {
 	default:
 		state := c.IntentLog().State()
 		s.open, s.ioFailed, v.record.err = c, false, nil
-		s.blank = ev.Copy != nil && ev.Copy.Partial && len(ev.Copy.History) == 0
+		s.blank = isUnfilled(ev.Copy)
 		s.common = v.findCommonState(ev.Copy, s.checkpointed)
 		ev.Count, ev.Data, ev.Changed = v.head.Extents, state.Marked.Bytes(), state.Changed.Bytes()
 		if c.Lost() {

@@ -123,6 +123,7 @@ func (v *Volume) storeRecord(e *model.Effect) {
 		v.env.Later(model.Event{Kind: model.EventRecorded, ID: id, Flags: model.FlagError})
 		return
 	}
+	v.copy.blank = isUnfilled(record)
 	inBackground, release := e.Flags.Has(model.FlagOn), func() {}
 	if !inBackground {
 		release = v.awaitRecord()

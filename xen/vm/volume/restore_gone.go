@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"holdfast/engine/model"
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/claim"
 	"holdfast/xen/disk/staging"
@@ -23,7 +24,12 @@ func (v *Volume) Gone() bool {
 	return v.copy.blank && v.copy.open != nil && !v.node.Runs(c.VM)
 }
 
-// isGone reports whether the error of a baseline shows that, as opposed to a copy that is only out of reach.
+// isUnfilled reports whether a record, which may be nil, is that of a copy that was made anew and has not been filled.
+func isUnfilled(record *model.CopyRecord) bool {
+	return record != nil && record.Partial && len(record.History) == 0
+}
+
+// isGone reports whether the error of a baseline shows a copy that has gone, as opposed to a copy that is only out of reach.
 func (o *opener) isGone(r *role, err error) bool {
 	if errors.Is(err, errCopyGone) || errors.Is(err, errReplaced) {
 		return true
