@@ -10,7 +10,7 @@ import (
 // jobs are the groups in which the help and the reference list the commands, the common ones first.
 var jobs = []struct{ title, commands string }{
 	{"Monitor the pool", "status operations events console doctor alert support"},
-	{"Manage VMs", "start stop reboot protect migrate config set grow disc iso create clone import move-copy forget delete"},
+	{"Manage VMs", "start stop reboot protect migrate config set grow scrub disc iso create clone import move-copy forget delete"},
 	{"Use a VM without its network", "screen serial"},
 	{"Maintain hosts", "host update maintain resume upgrade power-down clear drill at"},
 	{"Back up and recover", "snapshot backup backups restore destination cancel recovery fail-back"},

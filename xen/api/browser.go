@@ -51,7 +51,7 @@ func browserMayGive(r *v1.DoRequest) bool {
 	case *v1.DoRequest_ProtectGuest, *v1.DoRequest_Start, *v1.DoRequest_Stop, *v1.DoRequest_Migrate, *v1.DoRequest_MoveCopy, *v1.DoRequest_Grow,
 		*v1.DoRequest_Maintain, *v1.DoRequest_Resume, *v1.DoRequest_Leave, *v1.DoRequest_Clear, *v1.DoRequest_RestartDaemon,
 		*v1.DoRequest_Set, *v1.DoRequest_Apart, *v1.DoRequest_Apply, *v1.DoRequest_Place, *v1.DoRequest_Settings, *v1.DoRequest_Mute,
-		*v1.DoRequest_TestRecovery, *v1.DoRequest_FailBack, *v1.DoRequest_ShowConfig:
+		*v1.DoRequest_TestRecovery, *v1.DoRequest_FailBack, *v1.DoRequest_ShowConfig, *v1.DoRequest_Scrub:
 		return true
 	}
 	return false

@@ -133,10 +133,56 @@ func (c *Copy) ConfirmExtent(x uint32, sum uint64) error {
 // ScrubExtent verifies an extent without another copy, and records its bad blocks. store says that it gets the checksums that it lacks.
 func (c *Copy) ScrubExtent(x uint32, store bool) error {
 	if c.Unallocated(x) {
-		c.scrub.noteVerified(x)
-		return c.compactSums(x)
+		return c.scrubHole(x)
 	}
 	r, err := c.readUncached(x)
+	return c.scrubRead(r, err, store)
+}
+
+// Inspection describes the blocks of an extent, so that they can be compared with those of another copy.
+type Inspection struct {
+	// Sums has a sum of what the medium has in each block, which is 0 for zeros. It is nil for a hole.
+	Sums []sums.Sum `json:"sums,omitempty"`
+	// Bad has the indexes of the blocks that are corrupt or unreadable.
+	Bad []int `json:"bad,omitempty"`
+}
+
+// InspectExtent is ScrubExtent, and says what it has read. With an error, the result has only the bad blocks that are known.
+func (c *Copy) InspectExtent(x uint32, store bool) (found Inspection, err error) {
+	blocks := c.blocksOf(x)
+	for block := range c.holes.within(blocks) {
+		found.Bad = append(found.Bad, int(block-blocks.first))
+	}
+	if c.Unallocated(x) {
+		return found, c.scrubHole(x)
+	}
+	r, err := c.readUncached(x)
+	bad, _ := errors.AsType[damage](err)
+	for _, one := range bad {
+		found.Bad = append(found.Bad, int(one.block-blocks.first))
+	}
+	slices.Sort(found.Bad)
+	found.Bad = slices.Compact(found.Bad)
+	if err := c.scrubRead(r, err, store); err != nil {
+		return found, err
+	}
+	found.Sums = make([]sums.Sum, len(r.known))
+	for i := range found.Sums {
+		if data := r.block(i); !device.IsBlank(data) {
+			found.Sums[i] = sums.Of(data)
+		}
+	}
+	return found, nil
+}
+
+func (c *Copy) scrubHole(x uint32) error {
+	c.scrub.noteVerified(x)
+	return c.compactSums(x)
+}
+
+// scrubRead is the rest of ScrubExtent. It takes the results of readUncached.
+func (c *Copy) scrubRead(r *extentRead, err error, store bool) error {
+	x := r.extent
 	bad, ok := recordedDamage(err)
 	if !ok {
 		return err

@@ -121,7 +121,7 @@ func (o *submission) give(ctx context.Context, r *v1.DoRequest) (*v1.DoResponse,
 			hasProgress := r.GetStart() != nil || r.GetReboot() != nil || r.GetMigrate() != nil || r.GetFailBack() != nil || r.GetConfigure().GetRestart()
 			copiesDisks := r.GetTakeSnapshot() != nil || r.GetRevertSnapshot() != nil || r.GetCloneVm() != nil ||
 				r.GetStoreBackup() != nil || r.GetRestoreBackup() != nil
-			if (hasProgress || copiesDisks) && a.Text != said {
+			if (hasProgress || copiesDisks || r.GetScrub() != nil) && a.Text != said {
 				said = a.Text
 				fmt.Fprintln(o.Err, said)
 			}
@@ -179,6 +179,10 @@ func (o *submission) end(a *v1.DoResponse) error {
 		o.noteUnchanged(a)
 		if a.Code == "NO_MAJORITY" {
 			code = exitNoAnswer
+		}
+	case v1.DoResponse_DONE:
+		if a.Code == refusal.Corrupt.Code {
+			code = exitRefused
 		}
 	case v1.DoResponse_NOT_KNOWN:
 		code = exitUnknown

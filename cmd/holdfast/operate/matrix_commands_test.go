@@ -134,6 +134,7 @@ var matrixCommands = []*matrixCommand{
 	// Recovery copies.
 	{name: "fail_over", request: `"failOver": {"vm": "db"}, "confirm": "db"`, needs: withRecoveryCopy, lacks: "the loss of a site"},
 	{name: "fail_back", request: `"failBack": {"vm": "db"}`, needs: withRecoveryCopy, lacks: "the loss of a site"},
+	{name: "scrub", request: `"scrub": {"vm": "db"}`, harmless: true},
 	{name: "test_recovery", request: `"testRecovery": {"vm": "db"}`, needs: withRecoveryCopy, harmless: true},
 	{
 		name: "remove_recovery", request: `"removeRecovery": {"vm": "db"}`, needs: withRecoveryCopy, harmless: true,

@@ -40,6 +40,7 @@ var (
 	UnmanagedDomain = define("UNMANAGED_DOMAIN", "A domain of that name runs outside Holdfast, or is still shutting down.").temporary()
 	NotConfirmed    = define("NOT_CONFIRMED", "The change removes a disk, as `impact` describes, and has to be confirmed.")
 	OtherHost       = define("OTHER_HOST", "The command has to be sent to the host in `member`.")
+	Corrupt         = define("CORRUPT", "A scrub has read everything, and has found sectors that it could not repair.")
 )
 
 // The codes that only the records of operations have.

@@ -153,7 +153,7 @@ func assemble(cfg Config) *Manager {
 	}, m.admission)
 	m.vms = vms.New(m.runner, vms.Config{
 		Toolstack: cfg.Toolstack, Volumes: cfg.Volumes, Guests: cfg.Guests, Cluster: cfg.Cluster, Inventory: cfg.Inventory,
-		Status: cfg.Status, Power: cfg.Power, Activity: cfg.Activity,
+		Status: cfg.Status, Power: cfg.Power, Activity: cfg.Activity, Operations: cfg.Operations,
 	}, m.admission)
 	m.imports = imports.New(m.runner, imports.Config{
 		Events: cfg.Events, Metrics: cfg.Metrics, Toolstack: cfg.Toolstack, Hypervisor: cfg.Hypervisor, Volumes: cfg.Volumes,

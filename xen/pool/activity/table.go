@@ -116,6 +116,7 @@ var table = map[Command]row{
 	"configure":   never,
 	"change_disc": never,
 	"grow":        {refuse: replacing},
+	"scrub":       {refuse: replacing},
 	Restart:       {refuse: brieflyOff | PoweringDown},
 
 	// Backups and snapshots. A scheduled backup counts as backup.

@@ -325,6 +325,7 @@ func (v *Volume) writeExtent(e *model.Effect) {
 			overwrite = v.keepingDisputed(extent, data.Bytes, overwrite)
 		}
 		overwrite = unlessUnsaved(overwrite)
+		v.scrub.noteRewrite(extent)
 	}
 	v.start(operation{
 		outsideEpoch: true,

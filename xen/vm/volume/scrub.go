@@ -35,6 +35,9 @@ const (
 	scrubRecovery                  // it is a recovery copy
 )
 
+// storesChecksums reports whether a round gives blocks the checksums that they lack, because no other copy can know better.
+func (m scrubMode) storesChecksums() bool { return m == scrubAlone || m == scrubRecovery }
+
 // scrubState belongs to the loop.
 type scrubState struct {
 	scrubber *scrubber  // may be nil
@@ -45,6 +48,9 @@ type scrubState struct {
 	served   bool       // the guest's writes go through the mirror
 	verified time.Time  // after the last pass
 	loaded   bool       // verified was asked for
+
+	retryRepairs bool           // the next pass does not wait for the backoff of the repairs
+	rewrites     map[uint32]int // how often the engine's comparison has replaced each extent
 }
 
 // scrubber looks after one opening or closing of the copy. It belongs to the goroutine of the running pass.
@@ -153,6 +159,10 @@ func (v *Volume) pollScrub() {
 	}
 	if facts != s.scrubFacts { // what was in vain may succeed now
 		s.scrubFacts, s.requests, s.fillFrom = facts, backoff{}, 0
+		s.repairs.retry()
+	}
+	if state.retryRepairs {
+		state.retryRepairs = false
 		s.repairs.retry()
 	}
 	s.geometry = v.geometry
@@ -285,7 +295,7 @@ func (s *scrubber) continueRound() error {
 			s.fillFrom = 0 // the round may have found more extents that lack checksums
 		}
 	}
-	return s.scrub(due, s.mode == scrubAlone || s.mode == scrubRecovery)
+	return s.scrub(due, s.mode.storesChecksums())
 }
 
 // save saves the progress from time to time, and when the last extent has got its checksums. Nothing saves that of a closed copy

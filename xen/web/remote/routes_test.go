@@ -155,6 +155,7 @@ var commands = []struct{ field, body, want string }{
 	{"add_recovery", `{"vm": "off", "on": "c"}`, operators},
 	{"add_recovery", `{"vm": "off", "on": "c", "bridges": {"names": {"xenbr0": "xenbr1"}}}`, dangerous},
 	{"remove_recovery", `{"vm": "db"}`, dangerous},
+	{"scrub", `{"vm": "db"}`, operators},
 	{"test_recovery", `{"vm": "db"}`, operators},
 	{"fail_over", `{"vm": "db"}`, dangerous},
 	{"fail_back", `{"vm": "db"}`, operators},

@@ -701,6 +701,7 @@ declare namespace API {
     deleteSnapshot?: DeleteSnapshot;
     revertSnapshot?: RevertSnapshot;
     cloneVm?: CloneVM;
+    scrub?: AboutVM;
     discardCopy?: DiscardCopy;
     claim?: Claim;
     unclaim?: Unclaim;
@@ -1012,8 +1013,24 @@ declare namespace API {
     revision: string;
     snapshots?: SnapshotIDs;
     identities: Record<string, string>;
+    scrub?: ScrubReport;
   }
   type DoResponse_State = "STATE_UNSPECIFIED" | "DONE" | "REFUSED" | "ACCEPTED" | "NOT_KNOWN" | "POSSIBLE";
+  interface ScrubReport {
+    hosts: string[];
+    skipped: Record<string, string>;
+    compared: boolean;
+    findings: ScrubFinding[];
+    omitted: number;
+  }
+  interface ScrubFinding {
+    outcome: ScrubFinding_Outcome;
+    disk: string;
+    firstSector: string;
+    lastSector: string;
+    hosts: string[];
+  }
+  type ScrubFinding_Outcome = "OUTCOME_UNSPECIFIED" | "LOST" | "CORRUPT" | "DIFFERENT" | "REPAIRED";
   interface Event {
     number: string;
     time?: string;

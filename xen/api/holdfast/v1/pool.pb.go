@@ -532,6 +532,61 @@ func (DoResponse_State) EnumDescriptor() ([]byte, []int) {
 	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{65, 0}
 }
 
+type ScrubFinding_Outcome int32
+
+const (
+	ScrubFinding_OUTCOME_UNSPECIFIED ScrubFinding_Outcome = 0
+	ScrubFinding_LOST                ScrubFinding_Outcome = 1 // every copy in sync is corrupt there, and nothing could repair it
+	ScrubFinding_CORRUPT             ScrubFinding_Outcome = 2 // it is not repaired yet
+	ScrubFinding_DIFFERENT           ScrubFinding_Outcome = 3 // the copies still differ there, although neither shows an error
+	ScrubFinding_REPAIRED            ScrubFinding_Outcome = 4 // or the guest has overwritten it
+)
+
+// Enum value maps for ScrubFinding_Outcome.
+var (
+	ScrubFinding_Outcome_name = map[int32]string{
+		0: "OUTCOME_UNSPECIFIED",
+		1: "LOST",
+		2: "CORRUPT",
+		3: "DIFFERENT",
+		4: "REPAIRED",
+	}
+	ScrubFinding_Outcome_value = map[string]int32{
+		"OUTCOME_UNSPECIFIED": 0,
+		"LOST":                1,
+		"CORRUPT":             2,
+		"DIFFERENT":           3,
+		"REPAIRED":            4,
+	}
+)
+
+func (x ScrubFinding_Outcome) Enum() *ScrubFinding_Outcome {
+	p := new(ScrubFinding_Outcome)
+	*p = x
+	return p
+}
+
+func (x ScrubFinding_Outcome) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ScrubFinding_Outcome) Descriptor() protoreflect.EnumDescriptor {
+	return file_holdfast_v1_pool_proto_enumTypes[9].Descriptor()
+}
+
+func (ScrubFinding_Outcome) Type() protoreflect.EnumType {
+	return &file_holdfast_v1_pool_proto_enumTypes[9]
+}
+
+func (x ScrubFinding_Outcome) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ScrubFinding_Outcome.Descriptor instead.
+func (ScrubFinding_Outcome) EnumDescriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{67, 0}
+}
+
 type Event_Weight int32
 
 const (
@@ -571,11 +626,11 @@ func (x Event_Weight) String() string {
 }
 
 func (Event_Weight) Descriptor() protoreflect.EnumDescriptor {
-	return file_holdfast_v1_pool_proto_enumTypes[9].Descriptor()
+	return file_holdfast_v1_pool_proto_enumTypes[10].Descriptor()
 }
 
 func (Event_Weight) Type() protoreflect.EnumType {
-	return &file_holdfast_v1_pool_proto_enumTypes[9]
+	return &file_holdfast_v1_pool_proto_enumTypes[10]
 }
 
 func (x Event_Weight) Number() protoreflect.EnumNumber {
@@ -584,7 +639,7 @@ func (x Event_Weight) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Event_Weight.Descriptor instead.
 func (Event_Weight) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{66, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{68, 0}
 }
 
 type Rollout_State int32
@@ -626,11 +681,11 @@ func (x Rollout_State) String() string {
 }
 
 func (Rollout_State) Descriptor() protoreflect.EnumDescriptor {
-	return file_holdfast_v1_pool_proto_enumTypes[10].Descriptor()
+	return file_holdfast_v1_pool_proto_enumTypes[11].Descriptor()
 }
 
 func (Rollout_State) Type() protoreflect.EnumType {
-	return &file_holdfast_v1_pool_proto_enumTypes[10]
+	return &file_holdfast_v1_pool_proto_enumTypes[11]
 }
 
 func (x Rollout_State) Number() protoreflect.EnumNumber {
@@ -639,7 +694,7 @@ func (x Rollout_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Rollout_State.Descriptor instead.
 func (Rollout_State) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{83, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{85, 0}
 }
 
 type HaltRequest struct {
@@ -3107,6 +3162,7 @@ type DoRequest struct {
 	//	*DoRequest_DeleteSnapshot
 	//	*DoRequest_RevertSnapshot
 	//	*DoRequest_CloneVm
+	//	*DoRequest_Scrub
 	//	*DoRequest_DiscardCopy
 	//	*DoRequest_Claim
 	//	*DoRequest_Unclaim
@@ -3521,6 +3577,15 @@ func (x *DoRequest) GetCloneVm() *CloneVM {
 	return nil
 }
 
+func (x *DoRequest) GetScrub() *AboutVM {
+	if x != nil {
+		if x, ok := x.Order.(*DoRequest_Scrub); ok {
+			return x.Scrub
+		}
+	}
+	return nil
+}
+
 func (x *DoRequest) GetDiscardCopy() *DiscardCopy {
 	if x != nil {
 		if x, ok := x.Order.(*DoRequest_DiscardCopy); ok {
@@ -3903,6 +3968,11 @@ type DoRequest_CloneVm struct {
 	CloneVm *CloneVM `protobuf:"bytes,186,opt,name=clone_vm,json=cloneVm,proto3,oneof"`
 }
 
+type DoRequest_Scrub struct {
+	// Read all reachable copies of a VM's disks, compare them, and repair what is corrupt. DoResponse.scrub has the result.
+	Scrub *AboutVM `protobuf:"bytes,280,opt,name=scrub,proto3,oneof"`
+}
+
 type DoRequest_DiscardCopy struct {
 	DiscardCopy *DiscardCopy `protobuf:"bytes,24,opt,name=discard_copy,json=discardCopy,proto3,oneof"`
 }
@@ -4088,6 +4158,8 @@ func (*DoRequest_DeleteSnapshot) isDoRequest_Order() {}
 func (*DoRequest_RevertSnapshot) isDoRequest_Order() {}
 
 func (*DoRequest_CloneVm) isDoRequest_Order() {}
+
+func (*DoRequest_Scrub) isDoRequest_Order() {}
 
 func (*DoRequest_DiscardCopy) isDoRequest_Order() {}
 
@@ -6940,6 +7012,7 @@ type DoResponse struct {
 	Snapshots *SnapshotIDs `protobuf:"bytes,220,opt,name=snapshots,proto3" json:"snapshots,omitempty"`  // in an answer to DeleteSnapshot with all: those that it means
 	// If it is POSSIBLE or REFUSED: what the names in the request stood for. Send it back unchanged as DoRequest.identities.
 	Identities    map[string]string `protobuf:"bytes,270,rep,name=identities,proto3" json:"identities,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Scrub         *ScrubReport      `protobuf:"bytes,280,opt,name=scrub,proto3" json:"scrub,omitempty"` // in the last answer to scrub, also if that was not completed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7100,6 +7173,167 @@ func (x *DoResponse) GetIdentities() map[string]string {
 	return nil
 }
 
+func (x *DoResponse) GetScrub() *ScrubReport {
+	if x != nil {
+		return x.Scrub
+	}
+	return nil
+}
+
+// ScrubReport is the result of a scrub.
+type ScrubReport struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Hosts         []string               `protobuf:"bytes,1,rep,name=hosts,proto3" json:"hosts,omitempty"`                                                                               // those whose copy was read in full
+	Skipped       map[string]string      `protobuf:"bytes,2,rep,name=skipped,proto3" json:"skipped,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // why a copy was not, by host
+	Compared      bool                   `protobuf:"varint,3,opt,name=compared,proto3" json:"compared,omitempty"`                                                                        // two copies in sync were compared in full
+	Findings      []*ScrubFinding        `protobuf:"bytes,4,rep,name=findings,proto3" json:"findings,omitempty"`                                                                         // at most 1000 of each outcome
+	Omitted       uint32                 `protobuf:"varint,5,opt,name=omitted,proto3" json:"omitted,omitempty"`                                                                          // how many more there were
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ScrubReport) Reset() {
+	*x = ScrubReport{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[66]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ScrubReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ScrubReport) ProtoMessage() {}
+
+func (x *ScrubReport) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[66]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ScrubReport.ProtoReflect.Descriptor instead.
+func (*ScrubReport) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{66}
+}
+
+func (x *ScrubReport) GetHosts() []string {
+	if x != nil {
+		return x.Hosts
+	}
+	return nil
+}
+
+func (x *ScrubReport) GetSkipped() map[string]string {
+	if x != nil {
+		return x.Skipped
+	}
+	return nil
+}
+
+func (x *ScrubReport) GetCompared() bool {
+	if x != nil {
+		return x.Compared
+	}
+	return false
+}
+
+func (x *ScrubReport) GetFindings() []*ScrubFinding {
+	if x != nil {
+		return x.Findings
+	}
+	return nil
+}
+
+func (x *ScrubReport) GetOmitted() uint32 {
+	if x != nil {
+		return x.Omitted
+	}
+	return 0
+}
+
+// ScrubFinding is a run of sectors that was not intact.
+type ScrubFinding struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Outcome       ScrubFinding_Outcome   `protobuf:"varint,1,opt,name=outcome,proto3,enum=holdfast.v1.ScrubFinding_Outcome" json:"outcome,omitempty"`
+	Disk          string                 `protobuf:"bytes,2,opt,name=disk,proto3" json:"disk,omitempty"`                                   // its name in the guest's configuration
+	FirstSector   uint64                 `protobuf:"varint,3,opt,name=first_sector,json=firstSector,proto3" json:"first_sector,omitempty"` // of 512 bytes, as the guest counts them
+	LastSector    uint64                 `protobuf:"varint,4,opt,name=last_sector,json=lastSector,proto3" json:"last_sector,omitempty"`
+	Hosts         []string               `protobuf:"bytes,5,rep,name=hosts,proto3" json:"hosts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ScrubFinding) Reset() {
+	*x = ScrubFinding{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[67]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ScrubFinding) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ScrubFinding) ProtoMessage() {}
+
+func (x *ScrubFinding) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[67]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ScrubFinding.ProtoReflect.Descriptor instead.
+func (*ScrubFinding) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{67}
+}
+
+func (x *ScrubFinding) GetOutcome() ScrubFinding_Outcome {
+	if x != nil {
+		return x.Outcome
+	}
+	return ScrubFinding_OUTCOME_UNSPECIFIED
+}
+
+func (x *ScrubFinding) GetDisk() string {
+	if x != nil {
+		return x.Disk
+	}
+	return ""
+}
+
+func (x *ScrubFinding) GetFirstSector() uint64 {
+	if x != nil {
+		return x.FirstSector
+	}
+	return 0
+}
+
+func (x *ScrubFinding) GetLastSector() uint64 {
+	if x != nil {
+		return x.LastSector
+	}
+	return 0
+}
+
+func (x *ScrubFinding) GetHosts() []string {
+	if x != nil {
+		return x.Hosts
+	}
+	return nil
+}
+
 // Event is one thing that happened.
 type Event struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -7117,7 +7351,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[66]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7129,7 +7363,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[66]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7142,7 +7376,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{66}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Event) GetNumber() uint64 {
@@ -7213,7 +7447,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[67]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7225,7 +7459,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[67]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7238,7 +7472,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{67}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *EventsRequest) GetAfter() string {
@@ -7280,7 +7514,7 @@ type EventsResponse struct {
 
 func (x *EventsResponse) Reset() {
 	*x = EventsResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[68]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7292,7 +7526,7 @@ func (x *EventsResponse) String() string {
 func (*EventsResponse) ProtoMessage() {}
 
 func (x *EventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[68]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7305,7 +7539,7 @@ func (x *EventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsResponse.ProtoReflect.Descriptor instead.
 func (*EventsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{68}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *EventsResponse) GetEvents() []*Event {
@@ -7340,7 +7574,7 @@ type WaitRequest struct {
 
 func (x *WaitRequest) Reset() {
 	*x = WaitRequest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[69]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7352,7 +7586,7 @@ func (x *WaitRequest) String() string {
 func (*WaitRequest) ProtoMessage() {}
 
 func (x *WaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[69]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7365,7 +7599,7 @@ func (x *WaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitRequest.ProtoReflect.Descriptor instead.
 func (*WaitRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{69}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *WaitRequest) GetAfter() string {
@@ -7400,7 +7634,7 @@ type WaitResponse struct {
 
 func (x *WaitResponse) Reset() {
 	*x = WaitResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[70]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7412,7 +7646,7 @@ func (x *WaitResponse) String() string {
 func (*WaitResponse) ProtoMessage() {}
 
 func (x *WaitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[70]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7425,7 +7659,7 @@ func (x *WaitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitResponse.ProtoReflect.Descriptor instead.
 func (*WaitResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{70}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *WaitResponse) GetStatus() *StatusResponse {
@@ -7471,7 +7705,7 @@ type VMSnapshot struct {
 
 func (x *VMSnapshot) Reset() {
 	*x = VMSnapshot{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[71]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7483,7 +7717,7 @@ func (x *VMSnapshot) String() string {
 func (*VMSnapshot) ProtoMessage() {}
 
 func (x *VMSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[71]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7496,7 +7730,7 @@ func (x *VMSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VMSnapshot.ProtoReflect.Descriptor instead.
 func (*VMSnapshot) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{71}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *VMSnapshot) GetId() string {
@@ -7603,7 +7837,7 @@ type TakeSnapshot struct {
 
 func (x *TakeSnapshot) Reset() {
 	*x = TakeSnapshot{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[72]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7615,7 +7849,7 @@ func (x *TakeSnapshot) String() string {
 func (*TakeSnapshot) ProtoMessage() {}
 
 func (x *TakeSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[72]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7628,7 +7862,7 @@ func (x *TakeSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeSnapshot.ProtoReflect.Descriptor instead.
 func (*TakeSnapshot) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{72}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *TakeSnapshot) GetVm() string {
@@ -7673,7 +7907,7 @@ type DeleteSnapshot struct {
 
 func (x *DeleteSnapshot) Reset() {
 	*x = DeleteSnapshot{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[73]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7685,7 +7919,7 @@ func (x *DeleteSnapshot) String() string {
 func (*DeleteSnapshot) ProtoMessage() {}
 
 func (x *DeleteSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[73]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7698,7 +7932,7 @@ func (x *DeleteSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteSnapshot.ProtoReflect.Descriptor instead.
 func (*DeleteSnapshot) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{73}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *DeleteSnapshot) GetVm() string {
@@ -7739,7 +7973,7 @@ type SnapshotIDs struct {
 
 func (x *SnapshotIDs) Reset() {
 	*x = SnapshotIDs{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[74]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7751,7 +7985,7 @@ func (x *SnapshotIDs) String() string {
 func (*SnapshotIDs) ProtoMessage() {}
 
 func (x *SnapshotIDs) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[74]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7764,7 +7998,7 @@ func (x *SnapshotIDs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotIDs.ProtoReflect.Descriptor instead.
 func (*SnapshotIDs) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{74}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *SnapshotIDs) GetIds() []string {
@@ -7786,7 +8020,7 @@ type RevertSnapshot struct {
 
 func (x *RevertSnapshot) Reset() {
 	*x = RevertSnapshot{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[75]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7798,7 +8032,7 @@ func (x *RevertSnapshot) String() string {
 func (*RevertSnapshot) ProtoMessage() {}
 
 func (x *RevertSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[75]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7811,7 +8045,7 @@ func (x *RevertSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevertSnapshot.ProtoReflect.Descriptor instead.
 func (*RevertSnapshot) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{75}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *RevertSnapshot) GetVm() string {
@@ -7849,7 +8083,7 @@ type NewVM struct {
 
 func (x *NewVM) Reset() {
 	*x = NewVM{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[76]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7861,7 +8095,7 @@ func (x *NewVM) String() string {
 func (*NewVM) ProtoMessage() {}
 
 func (x *NewVM) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[76]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7874,7 +8108,7 @@ func (x *NewVM) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NewVM.ProtoReflect.Descriptor instead.
 func (*NewVM) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{76}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *NewVM) GetName() string {
@@ -7924,7 +8158,7 @@ type CloneVM struct {
 
 func (x *CloneVM) Reset() {
 	*x = CloneVM{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[77]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7936,7 +8170,7 @@ func (x *CloneVM) String() string {
 func (*CloneVM) ProtoMessage() {}
 
 func (x *CloneVM) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[77]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7949,7 +8183,7 @@ func (x *CloneVM) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloneVM.ProtoReflect.Descriptor instead.
 func (*CloneVM) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{77}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *CloneVM) GetVm() string {
@@ -7984,7 +8218,7 @@ type StoreBackup struct {
 
 func (x *StoreBackup) Reset() {
 	*x = StoreBackup{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[78]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7996,7 +8230,7 @@ func (x *StoreBackup) String() string {
 func (*StoreBackup) ProtoMessage() {}
 
 func (x *StoreBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[78]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8009,7 +8243,7 @@ func (x *StoreBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreBackup.ProtoReflect.Descriptor instead.
 func (*StoreBackup) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{78}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *StoreBackup) GetVm() string {
@@ -8040,7 +8274,7 @@ type RestoreBackup struct {
 
 func (x *RestoreBackup) Reset() {
 	*x = RestoreBackup{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[79]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8052,7 +8286,7 @@ func (x *RestoreBackup) String() string {
 func (*RestoreBackup) ProtoMessage() {}
 
 func (x *RestoreBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[79]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8065,7 +8299,7 @@ func (x *RestoreBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreBackup.ProtoReflect.Descriptor instead.
 func (*RestoreBackup) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{79}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *RestoreBackup) GetDestination() string {
@@ -8119,7 +8353,7 @@ type SetDestination struct {
 
 func (x *SetDestination) Reset() {
 	*x = SetDestination{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[80]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8131,7 +8365,7 @@ func (x *SetDestination) String() string {
 func (*SetDestination) ProtoMessage() {}
 
 func (x *SetDestination) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[80]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8144,7 +8378,7 @@ func (x *SetDestination) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDestination.ProtoReflect.Descriptor instead.
 func (*SetDestination) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{80}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *SetDestination) GetName() string {
@@ -8194,7 +8428,7 @@ type Share struct {
 
 func (x *Share) Reset() {
 	*x = Share{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[81]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8206,7 +8440,7 @@ func (x *Share) String() string {
 func (*Share) ProtoMessage() {}
 
 func (x *Share) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[81]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8219,7 +8453,7 @@ func (x *Share) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Share.ProtoReflect.Descriptor instead.
 func (*Share) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{81}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *Share) GetAddress() string {
@@ -8257,7 +8491,7 @@ type Update struct {
 
 func (x *Update) Reset() {
 	*x = Update{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[82]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8269,7 +8503,7 @@ func (x *Update) String() string {
 func (*Update) ProtoMessage() {}
 
 func (x *Update) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[82]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8282,7 +8516,7 @@ func (x *Update) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Update.ProtoReflect.Descriptor instead.
 func (*Update) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{82}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *Update) GetMembers() []string {
@@ -8332,7 +8566,7 @@ type Rollout struct {
 
 func (x *Rollout) Reset() {
 	*x = Rollout{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[83]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8344,7 +8578,7 @@ func (x *Rollout) String() string {
 func (*Rollout) ProtoMessage() {}
 
 func (x *Rollout) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[83]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8357,7 +8591,7 @@ func (x *Rollout) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rollout.ProtoReflect.Descriptor instead.
 func (*Rollout) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{83}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *Rollout) GetId() string {
@@ -8447,7 +8681,7 @@ type UseDisks struct {
 
 func (x *UseDisks) Reset() {
 	*x = UseDisks{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[84]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8459,7 +8693,7 @@ func (x *UseDisks) String() string {
 func (*UseDisks) ProtoMessage() {}
 
 func (x *UseDisks) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[84]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8472,7 +8706,7 @@ func (x *UseDisks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseDisks.ProtoReflect.Descriptor instead.
 func (*UseDisks) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{84}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *UseDisks) GetMember() string {
@@ -8529,7 +8763,7 @@ type AddBridge struct {
 
 func (x *AddBridge) Reset() {
 	*x = AddBridge{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[85]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8541,7 +8775,7 @@ func (x *AddBridge) String() string {
 func (*AddBridge) ProtoMessage() {}
 
 func (x *AddBridge) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[85]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8554,7 +8788,7 @@ func (x *AddBridge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddBridge.ProtoReflect.Descriptor instead.
 func (*AddBridge) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{85}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *AddBridge) GetMember() string {
@@ -8589,7 +8823,7 @@ type AddLink struct {
 
 func (x *AddLink) Reset() {
 	*x = AddLink{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[86]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8601,7 +8835,7 @@ func (x *AddLink) String() string {
 func (*AddLink) ProtoMessage() {}
 
 func (x *AddLink) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[86]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8614,7 +8848,7 @@ func (x *AddLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddLink.ProtoReflect.Descriptor instead.
 func (*AddLink) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{86}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *AddLink) GetLink() string {
@@ -8642,7 +8876,7 @@ type AddSSHKey struct {
 
 func (x *AddSSHKey) Reset() {
 	*x = AddSSHKey{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[87]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8654,7 +8888,7 @@ func (x *AddSSHKey) String() string {
 func (*AddSSHKey) ProtoMessage() {}
 
 func (x *AddSSHKey) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[87]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8667,7 +8901,7 @@ func (x *AddSSHKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddSSHKey.ProtoReflect.Descriptor instead.
 func (*AddSSHKey) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{87}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *AddSSHKey) GetMember() string {
@@ -8693,7 +8927,7 @@ type Policies_Settings struct {
 
 func (x *Policies_Settings) Reset() {
 	*x = Policies_Settings{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[94]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8705,7 +8939,7 @@ func (x *Policies_Settings) String() string {
 func (*Policies_Settings) ProtoMessage() {}
 
 func (x *Policies_Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[94]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8743,7 +8977,7 @@ type Drill_Interruption struct {
 
 func (x *Drill_Interruption) Reset() {
 	*x = Drill_Interruption{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[99]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8755,7 +8989,7 @@ func (x *Drill_Interruption) String() string {
 func (*Drill_Interruption) ProtoMessage() {}
 
 func (x *Drill_Interruption) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[99]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8819,7 +9053,7 @@ type Backups_Stored struct {
 
 func (x *Backups_Stored) Reset() {
 	*x = Backups_Stored{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[100]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8831,7 +9065,7 @@ func (x *Backups_Stored) String() string {
 func (*Backups_Stored) ProtoMessage() {}
 
 func (x *Backups_Stored) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[100]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9182,7 +9416,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x10_disk_free_bytes\"*\n" +
 	"\x04Link\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02up\x18\x02 \x01(\bR\x02up\"\xdf\x1c\n" +
+	"\x02up\x18\x02 \x01(\bR\x02up\"\x8e\x1d\n" +
 	"\tDoRequest\x12\x19\n" +
 	"\border_id\x18\x01 \x01(\tR\aorderId\x12\x16\n" +
 	"\x06expect\x18\x02 \x01(\tR\x06expect\x12%\n" +
@@ -9230,7 +9464,8 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\rtake_snapshot\x18\xb7\x01 \x01(\v2\x19.holdfast.v1.TakeSnapshotH\x00R\ftakeSnapshot\x12G\n" +
 	"\x0fdelete_snapshot\x18\xb8\x01 \x01(\v2\x1b.holdfast.v1.DeleteSnapshotH\x00R\x0edeleteSnapshot\x12G\n" +
 	"\x0frevert_snapshot\x18\xb9\x01 \x01(\v2\x1b.holdfast.v1.RevertSnapshotH\x00R\x0erevertSnapshot\x122\n" +
-	"\bclone_vm\x18\xba\x01 \x01(\v2\x14.holdfast.v1.CloneVMH\x00R\acloneVm\x12=\n" +
+	"\bclone_vm\x18\xba\x01 \x01(\v2\x14.holdfast.v1.CloneVMH\x00R\acloneVm\x12-\n" +
+	"\x05scrub\x18\x98\x02 \x01(\v2\x14.holdfast.v1.AboutVMH\x00R\x05scrub\x12=\n" +
 	"\fdiscard_copy\x18\x18 \x01(\v2\x18.holdfast.v1.DiscardCopyH\x00R\vdiscardCopy\x12+\n" +
 	"\x05claim\x18\x96\x01 \x01(\v2\x12.holdfast.v1.ClaimH\x00R\x05claim\x121\n" +
 	"\aunclaim\x18\x97\x01 \x01(\v2\x14.holdfast.v1.UnclaimH\x00R\aunclaim\x12$\n" +
@@ -9552,7 +9787,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\"%\n" +
 	"\vAboutMember\x12\x16\n" +
 	"\x06member\x18\x01 \x01(\tR\x06member\"\a\n" +
-	"\x05Clear\"\xc9\x06\n" +
+	"\x05Clear\"\xfa\x06\n" +
 	"\n" +
 	"DoResponse\x123\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x1d.holdfast.v1.DoResponse.StateR\x05state\x12\x12\n" +
@@ -9575,7 +9810,8 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\tsnapshots\x18\xdc\x01 \x01(\v2\x18.holdfast.v1.SnapshotIDsR\tsnapshots\x12H\n" +
 	"\n" +
 	"identities\x18\x8e\x02 \x03(\v2'.holdfast.v1.DoResponse.IdentitiesEntryR\n" +
-	"identities\x1a=\n" +
+	"identities\x12/\n" +
+	"\x05scrub\x18\x98\x02 \x01(\v2\x18.holdfast.v1.ScrubReportR\x05scrub\x1a=\n" +
 	"\x0fIdentitiesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"`\n" +
@@ -9585,7 +9821,29 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\aREFUSED\x10\x02\x12\f\n" +
 	"\bACCEPTED\x10\x03\x12\r\n" +
 	"\tNOT_KNOWN\x10\x04\x12\f\n" +
-	"\bPOSSIBLE\x10\x05\"\xbf\x02\n" +
+	"\bPOSSIBLE\x10\x05\"\x8d\x02\n" +
+	"\vScrubReport\x12\x14\n" +
+	"\x05hosts\x18\x01 \x03(\tR\x05hosts\x12?\n" +
+	"\askipped\x18\x02 \x03(\v2%.holdfast.v1.ScrubReport.SkippedEntryR\askipped\x12\x1a\n" +
+	"\bcompared\x18\x03 \x01(\bR\bcompared\x125\n" +
+	"\bfindings\x18\x04 \x03(\v2\x19.holdfast.v1.ScrubFindingR\bfindings\x12\x18\n" +
+	"\aomitted\x18\x05 \x01(\rR\aomitted\x1a:\n" +
+	"\fSkippedEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x91\x02\n" +
+	"\fScrubFinding\x12;\n" +
+	"\aoutcome\x18\x01 \x01(\x0e2!.holdfast.v1.ScrubFinding.OutcomeR\aoutcome\x12\x12\n" +
+	"\x04disk\x18\x02 \x01(\tR\x04disk\x12!\n" +
+	"\ffirst_sector\x18\x03 \x01(\x04R\vfirstSector\x12\x1f\n" +
+	"\vlast_sector\x18\x04 \x01(\x04R\n" +
+	"lastSector\x12\x14\n" +
+	"\x05hosts\x18\x05 \x03(\tR\x05hosts\"V\n" +
+	"\aOutcome\x12\x17\n" +
+	"\x13OUTCOME_UNSPECIFIED\x10\x00\x12\b\n" +
+	"\x04LOST\x10\x01\x12\v\n" +
+	"\aCORRUPT\x10\x02\x12\r\n" +
+	"\tDIFFERENT\x10\x03\x12\f\n" +
+	"\bREPAIRED\x10\x04\"\xbf\x02\n" +
 	"\x05Event\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x121\n" +
@@ -9749,8 +10007,8 @@ func file_holdfast_v1_pool_proto_rawDescGZIP() []byte {
 	return file_holdfast_v1_pool_proto_rawDescData
 }
 
-var file_holdfast_v1_pool_proto_enumTypes = make([]protoimpl.EnumInfo, 11)
-var file_holdfast_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 104)
+var file_holdfast_v1_pool_proto_enumTypes = make([]protoimpl.EnumInfo, 12)
+var file_holdfast_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 107)
 var file_holdfast_v1_pool_proto_goTypes = []any{
 	(PowerDownState_Phase)(0),     // 0: holdfast.v1.PowerDownState.Phase
 	(VM_State)(0),                 // 1: holdfast.v1.VM.State
@@ -9761,278 +10019,287 @@ var file_holdfast_v1_pool_proto_goTypes = []any{
 	(Drill_State)(0),              // 6: holdfast.v1.Drill.State
 	(Drill_Notification)(0),       // 7: holdfast.v1.Drill.Notification
 	(DoResponse_State)(0),         // 8: holdfast.v1.DoResponse.State
-	(Event_Weight)(0),             // 9: holdfast.v1.Event.Weight
-	(Rollout_State)(0),            // 10: holdfast.v1.Rollout.State
-	(*HaltRequest)(nil),           // 11: holdfast.v1.HaltRequest
-	(*HaltResponse)(nil),          // 12: holdfast.v1.HaltResponse
-	(*GoOnRequest)(nil),           // 13: holdfast.v1.GoOnRequest
-	(*GoOnResponse)(nil),          // 14: holdfast.v1.GoOnResponse
-	(*InviteRequest)(nil),         // 15: holdfast.v1.InviteRequest
-	(*InviteResponse)(nil),        // 16: holdfast.v1.InviteResponse
-	(*StatusRequest)(nil),         // 17: holdfast.v1.StatusRequest
-	(*StatusResponse)(nil),        // 18: holdfast.v1.StatusResponse
-	(*Activity)(nil),              // 19: holdfast.v1.Activity
-	(*FailedComponent)(nil),       // 20: holdfast.v1.FailedComponent
-	(*ToDo)(nil),                  // 21: holdfast.v1.ToDo
-	(*PowerDown)(nil),             // 22: holdfast.v1.PowerDown
-	(*PowerDownState)(nil),        // 23: holdfast.v1.PowerDownState
-	(*PoolSettings)(nil),          // 24: holdfast.v1.PoolSettings
-	(*VM)(nil),                    // 25: holdfast.v1.VM
-	(*DiskCopy)(nil),              // 26: holdfast.v1.DiskCopy
-	(*Recovery)(nil),              // 27: holdfast.v1.Recovery
-	(*AddRecovery)(nil),           // 28: holdfast.v1.AddRecovery
-	(*BridgeMap)(nil),             // 29: holdfast.v1.BridgeMap
-	(*Cost)(nil),                  // 30: holdfast.v1.Cost
-	(*Migration)(nil),             // 31: holdfast.v1.Migration
-	(*Checkpoints)(nil),           // 32: holdfast.v1.Checkpoints
-	(*Disk)(nil),                  // 33: holdfast.v1.Disk
-	(*NIC)(nil),                   // 34: holdfast.v1.NIC
-	(*Member)(nil),                // 35: holdfast.v1.Member
-	(*Link)(nil),                  // 36: holdfast.v1.Link
-	(*DoRequest)(nil),             // 37: holdfast.v1.DoRequest
-	(*Set)(nil),                   // 38: holdfast.v1.Set
-	(*Policies)(nil),              // 39: holdfast.v1.Policies
-	(*Apart)(nil),                 // 40: holdfast.v1.Apart
-	(*Mute)(nil),                  // 41: holdfast.v1.Mute
-	(*Muted)(nil),                 // 42: holdfast.v1.Muted
-	(*Apply)(nil),                 // 43: holdfast.v1.Apply
-	(*PolicyPlan)(nil),            // 44: holdfast.v1.PolicyPlan
-	(*Place)(nil),                 // 45: holdfast.v1.Place
-	(*Placement)(nil),             // 46: holdfast.v1.Placement
-	(*Migrate)(nil),               // 47: holdfast.v1.Migrate
-	(*Grow)(nil),                  // 48: holdfast.v1.Grow
-	(*Drill)(nil),                 // 49: holdfast.v1.Drill
-	(*Configure)(nil),             // 50: holdfast.v1.Configure
-	(*NICChange)(nil),             // 51: holdfast.v1.NICChange
-	(*NewDisk)(nil),               // 52: holdfast.v1.NewDisk
-	(*Configuration)(nil),         // 53: holdfast.v1.Configuration
-	(*MoveCopy)(nil),              // 54: holdfast.v1.MoveCopy
-	(*ForceStart)(nil),            // 55: holdfast.v1.ForceStart
-	(*KeepCopy)(nil),              // 56: holdfast.v1.KeepCopy
-	(*Backup)(nil),                // 57: holdfast.v1.Backup
-	(*Backups)(nil),               // 58: holdfast.v1.Backups
-	(*Restore)(nil),               // 59: holdfast.v1.Restore
-	(*DiscardCopy)(nil),           // 60: holdfast.v1.DiscardCopy
-	(*Claim)(nil),                 // 61: holdfast.v1.Claim
-	(*Unclaim)(nil),               // 62: holdfast.v1.Unclaim
-	(*Protect)(nil),               // 63: holdfast.v1.Protect
-	(*ProtectGuest)(nil),          // 64: holdfast.v1.ProtectGuest
-	(*CreateVM)(nil),              // 65: holdfast.v1.CreateVM
-	(*FromExport)(nil),            // 66: holdfast.v1.FromExport
-	(*ExportSource)(nil),          // 67: holdfast.v1.ExportSource
-	(*ChangeDisc)(nil),            // 68: holdfast.v1.ChangeDisc
-	(*Reboot)(nil),                // 69: holdfast.v1.Reboot
-	(*Import)(nil),                // 70: holdfast.v1.Import
-	(*ImportDisk)(nil),            // 71: holdfast.v1.ImportDisk
-	(*Staged)(nil),                // 72: holdfast.v1.Staged
-	(*AboutVM)(nil),               // 73: holdfast.v1.AboutVM
-	(*AboutMember)(nil),           // 74: holdfast.v1.AboutMember
-	(*Clear)(nil),                 // 75: holdfast.v1.Clear
-	(*DoResponse)(nil),            // 76: holdfast.v1.DoResponse
-	(*Event)(nil),                 // 77: holdfast.v1.Event
-	(*EventsRequest)(nil),         // 78: holdfast.v1.EventsRequest
-	(*EventsResponse)(nil),        // 79: holdfast.v1.EventsResponse
-	(*WaitRequest)(nil),           // 80: holdfast.v1.WaitRequest
-	(*WaitResponse)(nil),          // 81: holdfast.v1.WaitResponse
-	(*VMSnapshot)(nil),            // 82: holdfast.v1.VMSnapshot
-	(*TakeSnapshot)(nil),          // 83: holdfast.v1.TakeSnapshot
-	(*DeleteSnapshot)(nil),        // 84: holdfast.v1.DeleteSnapshot
-	(*SnapshotIDs)(nil),           // 85: holdfast.v1.SnapshotIDs
-	(*RevertSnapshot)(nil),        // 86: holdfast.v1.RevertSnapshot
-	(*NewVM)(nil),                 // 87: holdfast.v1.NewVM
-	(*CloneVM)(nil),               // 88: holdfast.v1.CloneVM
-	(*StoreBackup)(nil),           // 89: holdfast.v1.StoreBackup
-	(*RestoreBackup)(nil),         // 90: holdfast.v1.RestoreBackup
-	(*SetDestination)(nil),        // 91: holdfast.v1.SetDestination
-	(*Share)(nil),                 // 92: holdfast.v1.Share
-	(*Update)(nil),                // 93: holdfast.v1.Update
-	(*Rollout)(nil),               // 94: holdfast.v1.Rollout
-	(*UseDisks)(nil),              // 95: holdfast.v1.UseDisks
-	(*AddBridge)(nil),             // 96: holdfast.v1.AddBridge
-	(*AddLink)(nil),               // 97: holdfast.v1.AddLink
-	(*AddSSHKey)(nil),             // 98: holdfast.v1.AddSSHKey
-	nil,                           // 99: holdfast.v1.PoolSettings.ValuesEntry
-	nil,                           // 100: holdfast.v1.Recovery.BridgesEntry
-	nil,                           // 101: holdfast.v1.BridgeMap.NamesEntry
-	nil,                           // 102: holdfast.v1.Member.AddressesEntry
-	nil,                           // 103: holdfast.v1.DoRequest.IdentitiesEntry
-	nil,                           // 104: holdfast.v1.Set.PolicyEntry
-	(*Policies_Settings)(nil),     // 105: holdfast.v1.Policies.Settings
-	nil,                           // 106: holdfast.v1.Policies.HostsEntry
-	nil,                           // 107: holdfast.v1.Policies.GroupsEntry
-	nil,                           // 108: holdfast.v1.Policies.VmsEntry
-	nil,                           // 109: holdfast.v1.Policies.Settings.ValuesEntry
-	(*Drill_Interruption)(nil),    // 110: holdfast.v1.Drill.Interruption
-	(*Backups_Stored)(nil),        // 111: holdfast.v1.Backups.Stored
-	nil,                           // 112: holdfast.v1.DoResponse.IdentitiesEntry
-	nil,                           // 113: holdfast.v1.VMSnapshot.MissingEntry
-	nil,                           // 114: holdfast.v1.AddLink.NicsEntry
-	(*timestamppb.Timestamp)(nil), // 115: google.protobuf.Timestamp
+	(ScrubFinding_Outcome)(0),     // 9: holdfast.v1.ScrubFinding.Outcome
+	(Event_Weight)(0),             // 10: holdfast.v1.Event.Weight
+	(Rollout_State)(0),            // 11: holdfast.v1.Rollout.State
+	(*HaltRequest)(nil),           // 12: holdfast.v1.HaltRequest
+	(*HaltResponse)(nil),          // 13: holdfast.v1.HaltResponse
+	(*GoOnRequest)(nil),           // 14: holdfast.v1.GoOnRequest
+	(*GoOnResponse)(nil),          // 15: holdfast.v1.GoOnResponse
+	(*InviteRequest)(nil),         // 16: holdfast.v1.InviteRequest
+	(*InviteResponse)(nil),        // 17: holdfast.v1.InviteResponse
+	(*StatusRequest)(nil),         // 18: holdfast.v1.StatusRequest
+	(*StatusResponse)(nil),        // 19: holdfast.v1.StatusResponse
+	(*Activity)(nil),              // 20: holdfast.v1.Activity
+	(*FailedComponent)(nil),       // 21: holdfast.v1.FailedComponent
+	(*ToDo)(nil),                  // 22: holdfast.v1.ToDo
+	(*PowerDown)(nil),             // 23: holdfast.v1.PowerDown
+	(*PowerDownState)(nil),        // 24: holdfast.v1.PowerDownState
+	(*PoolSettings)(nil),          // 25: holdfast.v1.PoolSettings
+	(*VM)(nil),                    // 26: holdfast.v1.VM
+	(*DiskCopy)(nil),              // 27: holdfast.v1.DiskCopy
+	(*Recovery)(nil),              // 28: holdfast.v1.Recovery
+	(*AddRecovery)(nil),           // 29: holdfast.v1.AddRecovery
+	(*BridgeMap)(nil),             // 30: holdfast.v1.BridgeMap
+	(*Cost)(nil),                  // 31: holdfast.v1.Cost
+	(*Migration)(nil),             // 32: holdfast.v1.Migration
+	(*Checkpoints)(nil),           // 33: holdfast.v1.Checkpoints
+	(*Disk)(nil),                  // 34: holdfast.v1.Disk
+	(*NIC)(nil),                   // 35: holdfast.v1.NIC
+	(*Member)(nil),                // 36: holdfast.v1.Member
+	(*Link)(nil),                  // 37: holdfast.v1.Link
+	(*DoRequest)(nil),             // 38: holdfast.v1.DoRequest
+	(*Set)(nil),                   // 39: holdfast.v1.Set
+	(*Policies)(nil),              // 40: holdfast.v1.Policies
+	(*Apart)(nil),                 // 41: holdfast.v1.Apart
+	(*Mute)(nil),                  // 42: holdfast.v1.Mute
+	(*Muted)(nil),                 // 43: holdfast.v1.Muted
+	(*Apply)(nil),                 // 44: holdfast.v1.Apply
+	(*PolicyPlan)(nil),            // 45: holdfast.v1.PolicyPlan
+	(*Place)(nil),                 // 46: holdfast.v1.Place
+	(*Placement)(nil),             // 47: holdfast.v1.Placement
+	(*Migrate)(nil),               // 48: holdfast.v1.Migrate
+	(*Grow)(nil),                  // 49: holdfast.v1.Grow
+	(*Drill)(nil),                 // 50: holdfast.v1.Drill
+	(*Configure)(nil),             // 51: holdfast.v1.Configure
+	(*NICChange)(nil),             // 52: holdfast.v1.NICChange
+	(*NewDisk)(nil),               // 53: holdfast.v1.NewDisk
+	(*Configuration)(nil),         // 54: holdfast.v1.Configuration
+	(*MoveCopy)(nil),              // 55: holdfast.v1.MoveCopy
+	(*ForceStart)(nil),            // 56: holdfast.v1.ForceStart
+	(*KeepCopy)(nil),              // 57: holdfast.v1.KeepCopy
+	(*Backup)(nil),                // 58: holdfast.v1.Backup
+	(*Backups)(nil),               // 59: holdfast.v1.Backups
+	(*Restore)(nil),               // 60: holdfast.v1.Restore
+	(*DiscardCopy)(nil),           // 61: holdfast.v1.DiscardCopy
+	(*Claim)(nil),                 // 62: holdfast.v1.Claim
+	(*Unclaim)(nil),               // 63: holdfast.v1.Unclaim
+	(*Protect)(nil),               // 64: holdfast.v1.Protect
+	(*ProtectGuest)(nil),          // 65: holdfast.v1.ProtectGuest
+	(*CreateVM)(nil),              // 66: holdfast.v1.CreateVM
+	(*FromExport)(nil),            // 67: holdfast.v1.FromExport
+	(*ExportSource)(nil),          // 68: holdfast.v1.ExportSource
+	(*ChangeDisc)(nil),            // 69: holdfast.v1.ChangeDisc
+	(*Reboot)(nil),                // 70: holdfast.v1.Reboot
+	(*Import)(nil),                // 71: holdfast.v1.Import
+	(*ImportDisk)(nil),            // 72: holdfast.v1.ImportDisk
+	(*Staged)(nil),                // 73: holdfast.v1.Staged
+	(*AboutVM)(nil),               // 74: holdfast.v1.AboutVM
+	(*AboutMember)(nil),           // 75: holdfast.v1.AboutMember
+	(*Clear)(nil),                 // 76: holdfast.v1.Clear
+	(*DoResponse)(nil),            // 77: holdfast.v1.DoResponse
+	(*ScrubReport)(nil),           // 78: holdfast.v1.ScrubReport
+	(*ScrubFinding)(nil),          // 79: holdfast.v1.ScrubFinding
+	(*Event)(nil),                 // 80: holdfast.v1.Event
+	(*EventsRequest)(nil),         // 81: holdfast.v1.EventsRequest
+	(*EventsResponse)(nil),        // 82: holdfast.v1.EventsResponse
+	(*WaitRequest)(nil),           // 83: holdfast.v1.WaitRequest
+	(*WaitResponse)(nil),          // 84: holdfast.v1.WaitResponse
+	(*VMSnapshot)(nil),            // 85: holdfast.v1.VMSnapshot
+	(*TakeSnapshot)(nil),          // 86: holdfast.v1.TakeSnapshot
+	(*DeleteSnapshot)(nil),        // 87: holdfast.v1.DeleteSnapshot
+	(*SnapshotIDs)(nil),           // 88: holdfast.v1.SnapshotIDs
+	(*RevertSnapshot)(nil),        // 89: holdfast.v1.RevertSnapshot
+	(*NewVM)(nil),                 // 90: holdfast.v1.NewVM
+	(*CloneVM)(nil),               // 91: holdfast.v1.CloneVM
+	(*StoreBackup)(nil),           // 92: holdfast.v1.StoreBackup
+	(*RestoreBackup)(nil),         // 93: holdfast.v1.RestoreBackup
+	(*SetDestination)(nil),        // 94: holdfast.v1.SetDestination
+	(*Share)(nil),                 // 95: holdfast.v1.Share
+	(*Update)(nil),                // 96: holdfast.v1.Update
+	(*Rollout)(nil),               // 97: holdfast.v1.Rollout
+	(*UseDisks)(nil),              // 98: holdfast.v1.UseDisks
+	(*AddBridge)(nil),             // 99: holdfast.v1.AddBridge
+	(*AddLink)(nil),               // 100: holdfast.v1.AddLink
+	(*AddSSHKey)(nil),             // 101: holdfast.v1.AddSSHKey
+	nil,                           // 102: holdfast.v1.PoolSettings.ValuesEntry
+	nil,                           // 103: holdfast.v1.Recovery.BridgesEntry
+	nil,                           // 104: holdfast.v1.BridgeMap.NamesEntry
+	nil,                           // 105: holdfast.v1.Member.AddressesEntry
+	nil,                           // 106: holdfast.v1.DoRequest.IdentitiesEntry
+	nil,                           // 107: holdfast.v1.Set.PolicyEntry
+	(*Policies_Settings)(nil),     // 108: holdfast.v1.Policies.Settings
+	nil,                           // 109: holdfast.v1.Policies.HostsEntry
+	nil,                           // 110: holdfast.v1.Policies.GroupsEntry
+	nil,                           // 111: holdfast.v1.Policies.VmsEntry
+	nil,                           // 112: holdfast.v1.Policies.Settings.ValuesEntry
+	(*Drill_Interruption)(nil),    // 113: holdfast.v1.Drill.Interruption
+	(*Backups_Stored)(nil),        // 114: holdfast.v1.Backups.Stored
+	nil,                           // 115: holdfast.v1.DoResponse.IdentitiesEntry
+	nil,                           // 116: holdfast.v1.ScrubReport.SkippedEntry
+	nil,                           // 117: holdfast.v1.VMSnapshot.MissingEntry
+	nil,                           // 118: holdfast.v1.AddLink.NicsEntry
+	(*timestamppb.Timestamp)(nil), // 119: google.protobuf.Timestamp
 }
 var file_holdfast_v1_pool_proto_depIdxs = []int32{
-	115, // 0: holdfast.v1.StatusResponse.as_of:type_name -> google.protobuf.Timestamp
-	25,  // 1: holdfast.v1.StatusResponse.vms:type_name -> holdfast.v1.VM
-	35,  // 2: holdfast.v1.StatusResponse.members:type_name -> holdfast.v1.Member
-	24,  // 3: holdfast.v1.StatusResponse.settings:type_name -> holdfast.v1.PoolSettings
-	39,  // 4: holdfast.v1.StatusResponse.policies:type_name -> holdfast.v1.Policies
-	42,  // 5: holdfast.v1.StatusResponse.mutes:type_name -> holdfast.v1.Muted
-	49,  // 6: holdfast.v1.StatusResponse.last_drill:type_name -> holdfast.v1.Drill
-	23,  // 7: holdfast.v1.StatusResponse.power_down:type_name -> holdfast.v1.PowerDownState
-	21,  // 8: holdfast.v1.StatusResponse.to_do_items:type_name -> holdfast.v1.ToDo
-	20,  // 9: holdfast.v1.StatusResponse.failed_components:type_name -> holdfast.v1.FailedComponent
-	19,  // 10: holdfast.v1.StatusResponse.activities:type_name -> holdfast.v1.Activity
-	94,  // 11: holdfast.v1.StatusResponse.rollout:type_name -> holdfast.v1.Rollout
+	119, // 0: holdfast.v1.StatusResponse.as_of:type_name -> google.protobuf.Timestamp
+	26,  // 1: holdfast.v1.StatusResponse.vms:type_name -> holdfast.v1.VM
+	36,  // 2: holdfast.v1.StatusResponse.members:type_name -> holdfast.v1.Member
+	25,  // 3: holdfast.v1.StatusResponse.settings:type_name -> holdfast.v1.PoolSettings
+	40,  // 4: holdfast.v1.StatusResponse.policies:type_name -> holdfast.v1.Policies
+	43,  // 5: holdfast.v1.StatusResponse.mutes:type_name -> holdfast.v1.Muted
+	50,  // 6: holdfast.v1.StatusResponse.last_drill:type_name -> holdfast.v1.Drill
+	24,  // 7: holdfast.v1.StatusResponse.power_down:type_name -> holdfast.v1.PowerDownState
+	22,  // 8: holdfast.v1.StatusResponse.to_do_items:type_name -> holdfast.v1.ToDo
+	21,  // 9: holdfast.v1.StatusResponse.failed_components:type_name -> holdfast.v1.FailedComponent
+	20,  // 10: holdfast.v1.StatusResponse.activities:type_name -> holdfast.v1.Activity
+	97,  // 11: holdfast.v1.StatusResponse.rollout:type_name -> holdfast.v1.Rollout
 	0,   // 12: holdfast.v1.PowerDownState.phase:type_name -> holdfast.v1.PowerDownState.Phase
-	115, // 13: holdfast.v1.PowerDownState.time:type_name -> google.protobuf.Timestamp
-	99,  // 14: holdfast.v1.PoolSettings.values:type_name -> holdfast.v1.PoolSettings.ValuesEntry
+	119, // 13: holdfast.v1.PowerDownState.time:type_name -> google.protobuf.Timestamp
+	102, // 14: holdfast.v1.PoolSettings.values:type_name -> holdfast.v1.PoolSettings.ValuesEntry
 	1,   // 15: holdfast.v1.VM.state:type_name -> holdfast.v1.VM.State
-	33,  // 16: holdfast.v1.VM.disks:type_name -> holdfast.v1.Disk
-	30,  // 17: holdfast.v1.VM.cost:type_name -> holdfast.v1.Cost
-	32,  // 18: holdfast.v1.VM.checkpoints:type_name -> holdfast.v1.Checkpoints
-	34,  // 19: holdfast.v1.VM.nics:type_name -> holdfast.v1.NIC
-	27,  // 20: holdfast.v1.VM.recovery:type_name -> holdfast.v1.Recovery
-	58,  // 21: holdfast.v1.VM.backups:type_name -> holdfast.v1.Backups
-	82,  // 22: holdfast.v1.VM.snapshots:type_name -> holdfast.v1.VMSnapshot
-	58,  // 23: holdfast.v1.VM.snapshot_schedule:type_name -> holdfast.v1.Backups
-	31,  // 24: holdfast.v1.VM.migration:type_name -> holdfast.v1.Migration
-	26,  // 25: holdfast.v1.VM.copies:type_name -> holdfast.v1.DiskCopy
-	115, // 26: holdfast.v1.DiskCopy.verified:type_name -> google.protobuf.Timestamp
+	34,  // 16: holdfast.v1.VM.disks:type_name -> holdfast.v1.Disk
+	31,  // 17: holdfast.v1.VM.cost:type_name -> holdfast.v1.Cost
+	33,  // 18: holdfast.v1.VM.checkpoints:type_name -> holdfast.v1.Checkpoints
+	35,  // 19: holdfast.v1.VM.nics:type_name -> holdfast.v1.NIC
+	28,  // 20: holdfast.v1.VM.recovery:type_name -> holdfast.v1.Recovery
+	59,  // 21: holdfast.v1.VM.backups:type_name -> holdfast.v1.Backups
+	85,  // 22: holdfast.v1.VM.snapshots:type_name -> holdfast.v1.VMSnapshot
+	59,  // 23: holdfast.v1.VM.snapshot_schedule:type_name -> holdfast.v1.Backups
+	32,  // 24: holdfast.v1.VM.migration:type_name -> holdfast.v1.Migration
+	27,  // 25: holdfast.v1.VM.copies:type_name -> holdfast.v1.DiskCopy
+	119, // 26: holdfast.v1.DiskCopy.verified:type_name -> google.protobuf.Timestamp
 	2,   // 27: holdfast.v1.Recovery.state:type_name -> holdfast.v1.Recovery.State
-	115, // 28: holdfast.v1.Recovery.complete_until:type_name -> google.protobuf.Timestamp
-	100, // 29: holdfast.v1.Recovery.bridges:type_name -> holdfast.v1.Recovery.BridgesEntry
-	29,  // 30: holdfast.v1.AddRecovery.bridges:type_name -> holdfast.v1.BridgeMap
-	101, // 31: holdfast.v1.BridgeMap.names:type_name -> holdfast.v1.BridgeMap.NamesEntry
+	119, // 28: holdfast.v1.Recovery.complete_until:type_name -> google.protobuf.Timestamp
+	103, // 29: holdfast.v1.Recovery.bridges:type_name -> holdfast.v1.Recovery.BridgesEntry
+	30,  // 30: holdfast.v1.AddRecovery.bridges:type_name -> holdfast.v1.BridgeMap
+	104, // 31: holdfast.v1.BridgeMap.names:type_name -> holdfast.v1.BridgeMap.NamesEntry
 	3,   // 32: holdfast.v1.Migration.method:type_name -> holdfast.v1.Migration.Method
 	4,   // 33: holdfast.v1.Member.state:type_name -> holdfast.v1.Member.State
-	36,  // 34: holdfast.v1.Member.links:type_name -> holdfast.v1.Link
+	37,  // 34: holdfast.v1.Member.links:type_name -> holdfast.v1.Link
 	5,   // 35: holdfast.v1.Member.vote:type_name -> holdfast.v1.Member.Vote
-	102, // 36: holdfast.v1.Member.addresses:type_name -> holdfast.v1.Member.AddressesEntry
-	103, // 37: holdfast.v1.DoRequest.identities:type_name -> holdfast.v1.DoRequest.IdentitiesEntry
-	63,  // 38: holdfast.v1.DoRequest.protect:type_name -> holdfast.v1.Protect
-	73,  // 39: holdfast.v1.DoRequest.start:type_name -> holdfast.v1.AboutVM
-	73,  // 40: holdfast.v1.DoRequest.stop:type_name -> holdfast.v1.AboutVM
-	73,  // 41: holdfast.v1.DoRequest.forget:type_name -> holdfast.v1.AboutVM
-	47,  // 42: holdfast.v1.DoRequest.migrate:type_name -> holdfast.v1.Migrate
-	74,  // 43: holdfast.v1.DoRequest.maintain:type_name -> holdfast.v1.AboutMember
-	74,  // 44: holdfast.v1.DoRequest.resume:type_name -> holdfast.v1.AboutMember
-	75,  // 45: holdfast.v1.DoRequest.clear:type_name -> holdfast.v1.Clear
-	74,  // 46: holdfast.v1.DoRequest.leave:type_name -> holdfast.v1.AboutMember
-	54,  // 47: holdfast.v1.DoRequest.move_copy:type_name -> holdfast.v1.MoveCopy
-	74,  // 48: holdfast.v1.DoRequest.declare_dead:type_name -> holdfast.v1.AboutMember
-	55,  // 49: holdfast.v1.DoRequest.force_start:type_name -> holdfast.v1.ForceStart
-	70,  // 50: holdfast.v1.DoRequest.import_vm:type_name -> holdfast.v1.Import
-	65,  // 51: holdfast.v1.DoRequest.create_vm:type_name -> holdfast.v1.CreateVM
-	68,  // 52: holdfast.v1.DoRequest.change_disc:type_name -> holdfast.v1.ChangeDisc
-	69,  // 53: holdfast.v1.DoRequest.reboot:type_name -> holdfast.v1.Reboot
-	73,  // 54: holdfast.v1.DoRequest.delete_vm:type_name -> holdfast.v1.AboutVM
-	48,  // 55: holdfast.v1.DoRequest.grow:type_name -> holdfast.v1.Grow
-	56,  // 56: holdfast.v1.DoRequest.keep_copy:type_name -> holdfast.v1.KeepCopy
-	57,  // 57: holdfast.v1.DoRequest.backup:type_name -> holdfast.v1.Backup
-	59,  // 58: holdfast.v1.DoRequest.restore:type_name -> holdfast.v1.Restore
-	89,  // 59: holdfast.v1.DoRequest.store_backup:type_name -> holdfast.v1.StoreBackup
-	90,  // 60: holdfast.v1.DoRequest.restore_backup:type_name -> holdfast.v1.RestoreBackup
-	91,  // 61: holdfast.v1.DoRequest.set_destination:type_name -> holdfast.v1.SetDestination
-	83,  // 62: holdfast.v1.DoRequest.take_snapshot:type_name -> holdfast.v1.TakeSnapshot
-	84,  // 63: holdfast.v1.DoRequest.delete_snapshot:type_name -> holdfast.v1.DeleteSnapshot
-	86,  // 64: holdfast.v1.DoRequest.revert_snapshot:type_name -> holdfast.v1.RevertSnapshot
-	88,  // 65: holdfast.v1.DoRequest.clone_vm:type_name -> holdfast.v1.CloneVM
-	60,  // 66: holdfast.v1.DoRequest.discard_copy:type_name -> holdfast.v1.DiscardCopy
-	61,  // 67: holdfast.v1.DoRequest.claim:type_name -> holdfast.v1.Claim
-	62,  // 68: holdfast.v1.DoRequest.unclaim:type_name -> holdfast.v1.Unclaim
-	38,  // 69: holdfast.v1.DoRequest.set:type_name -> holdfast.v1.Set
-	24,  // 70: holdfast.v1.DoRequest.settings:type_name -> holdfast.v1.PoolSettings
-	40,  // 71: holdfast.v1.DoRequest.apart:type_name -> holdfast.v1.Apart
-	43,  // 72: holdfast.v1.DoRequest.apply:type_name -> holdfast.v1.Apply
-	45,  // 73: holdfast.v1.DoRequest.place:type_name -> holdfast.v1.Place
-	28,  // 74: holdfast.v1.DoRequest.add_recovery:type_name -> holdfast.v1.AddRecovery
-	73,  // 75: holdfast.v1.DoRequest.remove_recovery:type_name -> holdfast.v1.AboutVM
-	73,  // 76: holdfast.v1.DoRequest.test_recovery:type_name -> holdfast.v1.AboutVM
-	73,  // 77: holdfast.v1.DoRequest.fail_over:type_name -> holdfast.v1.AboutVM
-	73,  // 78: holdfast.v1.DoRequest.fail_back:type_name -> holdfast.v1.AboutVM
-	73,  // 79: holdfast.v1.DoRequest.show_config:type_name -> holdfast.v1.AboutVM
-	50,  // 80: holdfast.v1.DoRequest.configure:type_name -> holdfast.v1.Configure
-	63,  // 81: holdfast.v1.DoRequest.protect_shared:type_name -> holdfast.v1.Protect
-	64,  // 82: holdfast.v1.DoRequest.protect_guest:type_name -> holdfast.v1.ProtectGuest
-	41,  // 83: holdfast.v1.DoRequest.mute:type_name -> holdfast.v1.Mute
-	22,  // 84: holdfast.v1.DoRequest.power_down:type_name -> holdfast.v1.PowerDown
-	74,  // 85: holdfast.v1.DoRequest.drop_twins:type_name -> holdfast.v1.AboutMember
-	74,  // 86: holdfast.v1.DoRequest.drill:type_name -> holdfast.v1.AboutMember
-	74,  // 87: holdfast.v1.DoRequest.restart_daemon:type_name -> holdfast.v1.AboutMember
-	93,  // 88: holdfast.v1.DoRequest.update:type_name -> holdfast.v1.Update
-	74,  // 89: holdfast.v1.DoRequest.reboot_member:type_name -> holdfast.v1.AboutMember
-	95,  // 90: holdfast.v1.DoRequest.use_disks:type_name -> holdfast.v1.UseDisks
-	96,  // 91: holdfast.v1.DoRequest.add_bridge:type_name -> holdfast.v1.AddBridge
-	97,  // 92: holdfast.v1.DoRequest.add_link:type_name -> holdfast.v1.AddLink
-	98,  // 93: holdfast.v1.DoRequest.add_ssh_key:type_name -> holdfast.v1.AddSSHKey
-	74,  // 94: holdfast.v1.DoRequest.qualify:type_name -> holdfast.v1.AboutMember
-	104, // 95: holdfast.v1.Set.policy:type_name -> holdfast.v1.Set.PolicyEntry
-	106, // 96: holdfast.v1.Policies.hosts:type_name -> holdfast.v1.Policies.HostsEntry
-	107, // 97: holdfast.v1.Policies.groups:type_name -> holdfast.v1.Policies.GroupsEntry
-	108, // 98: holdfast.v1.Policies.vms:type_name -> holdfast.v1.Policies.VmsEntry
-	40,  // 99: holdfast.v1.Policies.apart:type_name -> holdfast.v1.Apart
-	115, // 100: holdfast.v1.Muted.until:type_name -> google.protobuf.Timestamp
-	3,   // 101: holdfast.v1.Migrate.method:type_name -> holdfast.v1.Migration.Method
-	115, // 102: holdfast.v1.Drill.time:type_name -> google.protobuf.Timestamp
-	6,   // 103: holdfast.v1.Drill.state:type_name -> holdfast.v1.Drill.State
-	110, // 104: holdfast.v1.Drill.vms:type_name -> holdfast.v1.Drill.Interruption
-	7,   // 105: holdfast.v1.Drill.notification:type_name -> holdfast.v1.Drill.Notification
-	52,  // 106: holdfast.v1.Configure.add_disks:type_name -> holdfast.v1.NewDisk
-	51,  // 107: holdfast.v1.Configure.set_nics:type_name -> holdfast.v1.NICChange
-	34,  // 108: holdfast.v1.Configuration.nics:type_name -> holdfast.v1.NIC
-	33,  // 109: holdfast.v1.Configuration.disks:type_name -> holdfast.v1.Disk
-	111, // 110: holdfast.v1.Backups.last:type_name -> holdfast.v1.Backups.Stored
-	115, // 111: holdfast.v1.Backups.next:type_name -> google.protobuf.Timestamp
-	115, // 112: holdfast.v1.Backups.verified:type_name -> google.protobuf.Timestamp
-	58,  // 113: holdfast.v1.Backups.destinations:type_name -> holdfast.v1.Backups
-	66,  // 114: holdfast.v1.CreateVM.export:type_name -> holdfast.v1.FromExport
-	67,  // 115: holdfast.v1.FromExport.source:type_name -> holdfast.v1.ExportSource
-	71,  // 116: holdfast.v1.Import.disks:type_name -> holdfast.v1.ImportDisk
-	8,   // 117: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
-	72,  // 118: holdfast.v1.DoResponse.staged:type_name -> holdfast.v1.Staged
-	44,  // 119: holdfast.v1.DoResponse.policy_plan:type_name -> holdfast.v1.PolicyPlan
-	46,  // 120: holdfast.v1.DoResponse.placement:type_name -> holdfast.v1.Placement
-	53,  // 121: holdfast.v1.DoResponse.config:type_name -> holdfast.v1.Configuration
-	85,  // 122: holdfast.v1.DoResponse.snapshots:type_name -> holdfast.v1.SnapshotIDs
-	112, // 123: holdfast.v1.DoResponse.identities:type_name -> holdfast.v1.DoResponse.IdentitiesEntry
-	115, // 124: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
-	9,   // 125: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
-	115, // 126: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
-	77,  // 127: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
-	18,  // 128: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
-	77,  // 129: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
-	115, // 130: holdfast.v1.VMSnapshot.time:type_name -> google.protobuf.Timestamp
-	115, // 131: holdfast.v1.VMSnapshot.expires:type_name -> google.protobuf.Timestamp
-	113, // 132: holdfast.v1.VMSnapshot.missing:type_name -> holdfast.v1.VMSnapshot.MissingEntry
-	85,  // 133: holdfast.v1.DeleteSnapshot.confirmed:type_name -> holdfast.v1.SnapshotIDs
-	87,  // 134: holdfast.v1.CloneVM.as:type_name -> holdfast.v1.NewVM
-	87,  // 135: holdfast.v1.RestoreBackup.as:type_name -> holdfast.v1.NewVM
-	10,  // 136: holdfast.v1.Rollout.state:type_name -> holdfast.v1.Rollout.State
-	115, // 137: holdfast.v1.Rollout.time:type_name -> google.protobuf.Timestamp
-	114, // 138: holdfast.v1.AddLink.nics:type_name -> holdfast.v1.AddLink.NicsEntry
-	109, // 139: holdfast.v1.Policies.Settings.values:type_name -> holdfast.v1.Policies.Settings.ValuesEntry
-	105, // 140: holdfast.v1.Policies.HostsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	105, // 141: holdfast.v1.Policies.GroupsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	105, // 142: holdfast.v1.Policies.VmsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	115, // 143: holdfast.v1.Backups.Stored.time:type_name -> google.protobuf.Timestamp
-	17,  // 144: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
-	37,  // 145: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
-	78,  // 146: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
-	80,  // 147: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
-	15,  // 148: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
-	11,  // 149: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
-	13,  // 150: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
-	18,  // 151: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
-	76,  // 152: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
-	79,  // 153: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
-	81,  // 154: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
-	16,  // 155: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
-	12,  // 156: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
-	14,  // 157: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
-	151, // [151:158] is the sub-list for method output_type
-	144, // [144:151] is the sub-list for method input_type
-	144, // [144:144] is the sub-list for extension type_name
-	144, // [144:144] is the sub-list for extension extendee
-	0,   // [0:144] is the sub-list for field type_name
+	105, // 36: holdfast.v1.Member.addresses:type_name -> holdfast.v1.Member.AddressesEntry
+	106, // 37: holdfast.v1.DoRequest.identities:type_name -> holdfast.v1.DoRequest.IdentitiesEntry
+	64,  // 38: holdfast.v1.DoRequest.protect:type_name -> holdfast.v1.Protect
+	74,  // 39: holdfast.v1.DoRequest.start:type_name -> holdfast.v1.AboutVM
+	74,  // 40: holdfast.v1.DoRequest.stop:type_name -> holdfast.v1.AboutVM
+	74,  // 41: holdfast.v1.DoRequest.forget:type_name -> holdfast.v1.AboutVM
+	48,  // 42: holdfast.v1.DoRequest.migrate:type_name -> holdfast.v1.Migrate
+	75,  // 43: holdfast.v1.DoRequest.maintain:type_name -> holdfast.v1.AboutMember
+	75,  // 44: holdfast.v1.DoRequest.resume:type_name -> holdfast.v1.AboutMember
+	76,  // 45: holdfast.v1.DoRequest.clear:type_name -> holdfast.v1.Clear
+	75,  // 46: holdfast.v1.DoRequest.leave:type_name -> holdfast.v1.AboutMember
+	55,  // 47: holdfast.v1.DoRequest.move_copy:type_name -> holdfast.v1.MoveCopy
+	75,  // 48: holdfast.v1.DoRequest.declare_dead:type_name -> holdfast.v1.AboutMember
+	56,  // 49: holdfast.v1.DoRequest.force_start:type_name -> holdfast.v1.ForceStart
+	71,  // 50: holdfast.v1.DoRequest.import_vm:type_name -> holdfast.v1.Import
+	66,  // 51: holdfast.v1.DoRequest.create_vm:type_name -> holdfast.v1.CreateVM
+	69,  // 52: holdfast.v1.DoRequest.change_disc:type_name -> holdfast.v1.ChangeDisc
+	70,  // 53: holdfast.v1.DoRequest.reboot:type_name -> holdfast.v1.Reboot
+	74,  // 54: holdfast.v1.DoRequest.delete_vm:type_name -> holdfast.v1.AboutVM
+	49,  // 55: holdfast.v1.DoRequest.grow:type_name -> holdfast.v1.Grow
+	57,  // 56: holdfast.v1.DoRequest.keep_copy:type_name -> holdfast.v1.KeepCopy
+	58,  // 57: holdfast.v1.DoRequest.backup:type_name -> holdfast.v1.Backup
+	60,  // 58: holdfast.v1.DoRequest.restore:type_name -> holdfast.v1.Restore
+	92,  // 59: holdfast.v1.DoRequest.store_backup:type_name -> holdfast.v1.StoreBackup
+	93,  // 60: holdfast.v1.DoRequest.restore_backup:type_name -> holdfast.v1.RestoreBackup
+	94,  // 61: holdfast.v1.DoRequest.set_destination:type_name -> holdfast.v1.SetDestination
+	86,  // 62: holdfast.v1.DoRequest.take_snapshot:type_name -> holdfast.v1.TakeSnapshot
+	87,  // 63: holdfast.v1.DoRequest.delete_snapshot:type_name -> holdfast.v1.DeleteSnapshot
+	89,  // 64: holdfast.v1.DoRequest.revert_snapshot:type_name -> holdfast.v1.RevertSnapshot
+	91,  // 65: holdfast.v1.DoRequest.clone_vm:type_name -> holdfast.v1.CloneVM
+	74,  // 66: holdfast.v1.DoRequest.scrub:type_name -> holdfast.v1.AboutVM
+	61,  // 67: holdfast.v1.DoRequest.discard_copy:type_name -> holdfast.v1.DiscardCopy
+	62,  // 68: holdfast.v1.DoRequest.claim:type_name -> holdfast.v1.Claim
+	63,  // 69: holdfast.v1.DoRequest.unclaim:type_name -> holdfast.v1.Unclaim
+	39,  // 70: holdfast.v1.DoRequest.set:type_name -> holdfast.v1.Set
+	25,  // 71: holdfast.v1.DoRequest.settings:type_name -> holdfast.v1.PoolSettings
+	41,  // 72: holdfast.v1.DoRequest.apart:type_name -> holdfast.v1.Apart
+	44,  // 73: holdfast.v1.DoRequest.apply:type_name -> holdfast.v1.Apply
+	46,  // 74: holdfast.v1.DoRequest.place:type_name -> holdfast.v1.Place
+	29,  // 75: holdfast.v1.DoRequest.add_recovery:type_name -> holdfast.v1.AddRecovery
+	74,  // 76: holdfast.v1.DoRequest.remove_recovery:type_name -> holdfast.v1.AboutVM
+	74,  // 77: holdfast.v1.DoRequest.test_recovery:type_name -> holdfast.v1.AboutVM
+	74,  // 78: holdfast.v1.DoRequest.fail_over:type_name -> holdfast.v1.AboutVM
+	74,  // 79: holdfast.v1.DoRequest.fail_back:type_name -> holdfast.v1.AboutVM
+	74,  // 80: holdfast.v1.DoRequest.show_config:type_name -> holdfast.v1.AboutVM
+	51,  // 81: holdfast.v1.DoRequest.configure:type_name -> holdfast.v1.Configure
+	64,  // 82: holdfast.v1.DoRequest.protect_shared:type_name -> holdfast.v1.Protect
+	65,  // 83: holdfast.v1.DoRequest.protect_guest:type_name -> holdfast.v1.ProtectGuest
+	42,  // 84: holdfast.v1.DoRequest.mute:type_name -> holdfast.v1.Mute
+	23,  // 85: holdfast.v1.DoRequest.power_down:type_name -> holdfast.v1.PowerDown
+	75,  // 86: holdfast.v1.DoRequest.drop_twins:type_name -> holdfast.v1.AboutMember
+	75,  // 87: holdfast.v1.DoRequest.drill:type_name -> holdfast.v1.AboutMember
+	75,  // 88: holdfast.v1.DoRequest.restart_daemon:type_name -> holdfast.v1.AboutMember
+	96,  // 89: holdfast.v1.DoRequest.update:type_name -> holdfast.v1.Update
+	75,  // 90: holdfast.v1.DoRequest.reboot_member:type_name -> holdfast.v1.AboutMember
+	98,  // 91: holdfast.v1.DoRequest.use_disks:type_name -> holdfast.v1.UseDisks
+	99,  // 92: holdfast.v1.DoRequest.add_bridge:type_name -> holdfast.v1.AddBridge
+	100, // 93: holdfast.v1.DoRequest.add_link:type_name -> holdfast.v1.AddLink
+	101, // 94: holdfast.v1.DoRequest.add_ssh_key:type_name -> holdfast.v1.AddSSHKey
+	75,  // 95: holdfast.v1.DoRequest.qualify:type_name -> holdfast.v1.AboutMember
+	107, // 96: holdfast.v1.Set.policy:type_name -> holdfast.v1.Set.PolicyEntry
+	109, // 97: holdfast.v1.Policies.hosts:type_name -> holdfast.v1.Policies.HostsEntry
+	110, // 98: holdfast.v1.Policies.groups:type_name -> holdfast.v1.Policies.GroupsEntry
+	111, // 99: holdfast.v1.Policies.vms:type_name -> holdfast.v1.Policies.VmsEntry
+	41,  // 100: holdfast.v1.Policies.apart:type_name -> holdfast.v1.Apart
+	119, // 101: holdfast.v1.Muted.until:type_name -> google.protobuf.Timestamp
+	3,   // 102: holdfast.v1.Migrate.method:type_name -> holdfast.v1.Migration.Method
+	119, // 103: holdfast.v1.Drill.time:type_name -> google.protobuf.Timestamp
+	6,   // 104: holdfast.v1.Drill.state:type_name -> holdfast.v1.Drill.State
+	113, // 105: holdfast.v1.Drill.vms:type_name -> holdfast.v1.Drill.Interruption
+	7,   // 106: holdfast.v1.Drill.notification:type_name -> holdfast.v1.Drill.Notification
+	53,  // 107: holdfast.v1.Configure.add_disks:type_name -> holdfast.v1.NewDisk
+	52,  // 108: holdfast.v1.Configure.set_nics:type_name -> holdfast.v1.NICChange
+	35,  // 109: holdfast.v1.Configuration.nics:type_name -> holdfast.v1.NIC
+	34,  // 110: holdfast.v1.Configuration.disks:type_name -> holdfast.v1.Disk
+	114, // 111: holdfast.v1.Backups.last:type_name -> holdfast.v1.Backups.Stored
+	119, // 112: holdfast.v1.Backups.next:type_name -> google.protobuf.Timestamp
+	119, // 113: holdfast.v1.Backups.verified:type_name -> google.protobuf.Timestamp
+	59,  // 114: holdfast.v1.Backups.destinations:type_name -> holdfast.v1.Backups
+	67,  // 115: holdfast.v1.CreateVM.export:type_name -> holdfast.v1.FromExport
+	68,  // 116: holdfast.v1.FromExport.source:type_name -> holdfast.v1.ExportSource
+	72,  // 117: holdfast.v1.Import.disks:type_name -> holdfast.v1.ImportDisk
+	8,   // 118: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
+	73,  // 119: holdfast.v1.DoResponse.staged:type_name -> holdfast.v1.Staged
+	45,  // 120: holdfast.v1.DoResponse.policy_plan:type_name -> holdfast.v1.PolicyPlan
+	47,  // 121: holdfast.v1.DoResponse.placement:type_name -> holdfast.v1.Placement
+	54,  // 122: holdfast.v1.DoResponse.config:type_name -> holdfast.v1.Configuration
+	88,  // 123: holdfast.v1.DoResponse.snapshots:type_name -> holdfast.v1.SnapshotIDs
+	115, // 124: holdfast.v1.DoResponse.identities:type_name -> holdfast.v1.DoResponse.IdentitiesEntry
+	78,  // 125: holdfast.v1.DoResponse.scrub:type_name -> holdfast.v1.ScrubReport
+	116, // 126: holdfast.v1.ScrubReport.skipped:type_name -> holdfast.v1.ScrubReport.SkippedEntry
+	79,  // 127: holdfast.v1.ScrubReport.findings:type_name -> holdfast.v1.ScrubFinding
+	9,   // 128: holdfast.v1.ScrubFinding.outcome:type_name -> holdfast.v1.ScrubFinding.Outcome
+	119, // 129: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
+	10,  // 130: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
+	119, // 131: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
+	80,  // 132: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
+	19,  // 133: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
+	80,  // 134: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
+	119, // 135: holdfast.v1.VMSnapshot.time:type_name -> google.protobuf.Timestamp
+	119, // 136: holdfast.v1.VMSnapshot.expires:type_name -> google.protobuf.Timestamp
+	117, // 137: holdfast.v1.VMSnapshot.missing:type_name -> holdfast.v1.VMSnapshot.MissingEntry
+	88,  // 138: holdfast.v1.DeleteSnapshot.confirmed:type_name -> holdfast.v1.SnapshotIDs
+	90,  // 139: holdfast.v1.CloneVM.as:type_name -> holdfast.v1.NewVM
+	90,  // 140: holdfast.v1.RestoreBackup.as:type_name -> holdfast.v1.NewVM
+	11,  // 141: holdfast.v1.Rollout.state:type_name -> holdfast.v1.Rollout.State
+	119, // 142: holdfast.v1.Rollout.time:type_name -> google.protobuf.Timestamp
+	118, // 143: holdfast.v1.AddLink.nics:type_name -> holdfast.v1.AddLink.NicsEntry
+	112, // 144: holdfast.v1.Policies.Settings.values:type_name -> holdfast.v1.Policies.Settings.ValuesEntry
+	108, // 145: holdfast.v1.Policies.HostsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	108, // 146: holdfast.v1.Policies.GroupsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	108, // 147: holdfast.v1.Policies.VmsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	119, // 148: holdfast.v1.Backups.Stored.time:type_name -> google.protobuf.Timestamp
+	18,  // 149: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
+	38,  // 150: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
+	81,  // 151: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
+	83,  // 152: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
+	16,  // 153: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
+	12,  // 154: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
+	14,  // 155: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
+	19,  // 156: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
+	77,  // 157: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
+	82,  // 158: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
+	84,  // 159: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
+	17,  // 160: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
+	13,  // 161: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
+	15,  // 162: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
+	156, // [156:163] is the sub-list for method output_type
+	149, // [149:156] is the sub-list for method input_type
+	149, // [149:149] is the sub-list for extension type_name
+	149, // [149:149] is the sub-list for extension extendee
+	0,   // [0:149] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_pool_proto_init() }
@@ -10076,6 +10343,7 @@ func file_holdfast_v1_pool_proto_init() {
 		(*DoRequest_DeleteSnapshot)(nil),
 		(*DoRequest_RevertSnapshot)(nil),
 		(*DoRequest_CloneVm)(nil),
+		(*DoRequest_Scrub)(nil),
 		(*DoRequest_DiscardCopy)(nil),
 		(*DoRequest_Claim)(nil),
 		(*DoRequest_Unclaim)(nil),
@@ -10111,15 +10379,15 @@ func file_holdfast_v1_pool_proto_init() {
 	file_holdfast_v1_pool_proto_msgTypes[39].OneofWrappers = []any{}
 	file_holdfast_v1_pool_proto_msgTypes[40].OneofWrappers = []any{}
 	file_holdfast_v1_pool_proto_msgTypes[47].OneofWrappers = []any{}
-	file_holdfast_v1_pool_proto_msgTypes[72].OneofWrappers = []any{}
-	file_holdfast_v1_pool_proto_msgTypes[99].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[74].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[101].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_pool_proto_rawDesc), len(file_holdfast_v1_pool_proto_rawDesc)),
-			NumEnums:      11,
-			NumMessages:   104,
+			NumEnums:      12,
+			NumMessages:   107,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

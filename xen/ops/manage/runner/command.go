@@ -48,6 +48,8 @@ func (r Request) copiesDisks() bool {
 	switch r.GetOrder().(type) {
 	case *v1.DoRequest_TakeSnapshot, *v1.DoRequest_RevertSnapshot, *v1.DoRequest_CloneVm, *v1.DoRequest_StoreBackup, *v1.DoRequest_RestoreBackup:
 		return true
+	case *v1.DoRequest_Scrub:
+		return true
 	}
 	return r.GetCreateVm().GetExport() != nil
 }

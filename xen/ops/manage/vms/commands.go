@@ -1,4 +1,4 @@
-// Package vms has the commands that run and change a VM where it is: start, stop, reboot, config, disc and grow.
+// Package vms has the commands that run and change a VM where it is: start, stop, reboot, config, disc, grow and scrub.
 package vms
 
 import (
@@ -11,6 +11,7 @@ import (
 	"holdfast/xen/pool/activity"
 	"holdfast/xen/pool/cluster"
 	"holdfast/xen/pool/inventory"
+	"holdfast/xen/pool/operations"
 	"holdfast/xen/vm/guest"
 	"holdfast/xen/vm/guestconfig"
 	"holdfast/xen/vm/volume"
@@ -26,6 +27,8 @@ type Config struct {
 	Status    *status.Reporter
 	Power     *power.Controller
 	Activity  *activity.Tracker
+
+	Operations *operations.Registry
 }
 
 // Commands inspects and plans the commands of this family.
@@ -46,6 +49,7 @@ func New(r *runner.Runner, cfg Config, admission *admission.Checker) *Commands {
 func (m *Commands) Register(c *cluster.Cluster) {
 	cluster.Handle(c, runner.MethodDisc, m.answerDisc)
 	cluster.Handle(c, methodCheckGrowth, m.answerCheckGrowth)
+	cluster.Handle(c, methodScrub, m.answerScrub)
 }
 
 // Table returns the row of each command, by the name of its field in DoRequest.order.
@@ -63,6 +67,7 @@ func (m *Commands) Table() map[string]runner.Command {
 			Role: api.Operator, AdminIf: insertsDisc, Line: runner.Typed("disc {vm} {iso}"), Forward: m.HostOfRunning,
 			Inspect: m.inspectChangeDisc, Impact: runner.Says(discImpact),
 		},
-		"grow": {Role: api.Operator, Forward: m.hostOfGrowth, Inspect: m.inspectGrow, Impact: runner.Says(growImpact)},
+		"scrub": {Role: api.Operator, Inspect: m.inspectScrub, Impact: runner.Says(scrubImpact)},
+		"grow":  {Role: api.Operator, Forward: m.hostOfGrowth, Inspect: m.inspectGrow, Impact: runner.Says(growImpact)},
 	}
 }

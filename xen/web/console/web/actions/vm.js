@@ -232,6 +232,10 @@ export const testRecovery = (vm) =>
   }));
 
 /** @param {API.VM} vm */
+export const scrub = (vm) =>
+  about(vm, "scrub", { title: `Scrub the disks of ${vm.name}`, verb: "Scrub" }, () => ({ scrub: { vm: vm.name } }));
+
+/** @param {API.VM} vm */
 export function failBack(vm) {
   return about(vm, "fail_back", { title: `Fail ${vm.name} back`, verb: "Fail back", disruptive: true }, () => ({
     failBack: { vm: vm.name },

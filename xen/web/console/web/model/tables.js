@@ -30,6 +30,7 @@ export const commandRoles = /** @type {const} */ ({
   delete_snapshot: "admin",
   revert_snapshot: "admin",
   clone_vm: "admin",
+  scrub: "operator",
   discard_copy: "admin",
   claim: "admin",
   unclaim: "admin",

@@ -96,14 +96,17 @@ function copies(vm, spareHosts) {
   const { copiedPercent, comparedPercent, restoredPercent, cost, migration } = vm;
   return card(
     "Copies",
-    vm.otherCopy && spareHosts.length > 0 && actionButton(actions.moveCopy(vm, spareHosts), "Move copy", quiet),
+    [
+      !vm.sharedDisk && vm.disks.length > 0 && actionButton(actions.scrub(vm), "Scrub now", quiet),
+      vm.otherCopy && spareHosts.length > 0 && actionButton(actions.moveCopy(vm, spareHosts), "Move copy", quiet),
+    ],
     facts(
       ["Primary", hostLink(vm.runsOn)],
       [vm.sharedDisk ? "Standby" : "Second copy", [hostLink(vm.otherCopy), copyState(vm)]],
       migration && ["Planned move", plannedMove(migration)],
       migration?.copiedPercent !== undefined && ["Migration", progress("Migration", migration.copiedPercent)],
       copiedPercent !== undefined && ["Resync", progress("Resync", copiedPercent, vm.readyInSeconds)],
-      comparedPercent !== undefined && ["Scrub", progress("Scrub", comparedPercent)],
+      comparedPercent !== undefined && ["Weekly scrub", progress("Weekly scrub", comparedPercent)],
       restoredPercent !== undefined && ["Restore", progress("Restore", restoredPercent)],
       cost && ["Checkpoints", `${Math.round(cost.checkpointsPerSecond)}/s, ${bytes(cost.bytesPerSecond)}/s`],
       cost && cost.throttledShare > 0 && ["Throttled", `${Math.ceil(100 * cost.throttledShare)} % of the time`],
