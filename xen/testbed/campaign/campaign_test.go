@@ -145,7 +145,7 @@ var unplanned = map[string]string{
 func TestPlansHaveEveryCommand(t *testing.T) {
 	planned := map[string]bool{}
 	for seed := range uint64(200) {
-		for _, s := range campaign.Draw(seed).Steps {
+		for _, s := range slices.Concat(campaign.Draw(seed).Steps, campaign.Draw(campaign.FirstScrubSeed+seed).Steps) {
 			planned[s.Kind()] = true
 		}
 	}

@@ -63,6 +63,7 @@
 //   - A block that has rotted in a copy or a snapshot stays intact on some member, and no guest, clone, snapshot or backup gets it
 //     wrong. A revert keeps every block intact in its snapshot. At the end each guest can read all its data, and if the daemons
 //     scrub, no bad block is left in a snapshot or in the copies of a running VM. One that such a copy reports is always repaired.
+//   - The command scrub succeeds only when those in the copies that it names are repaired, and finds no damage before a fault.
 //   - If a power cut or a failed flush voids the checksum of a wrong block that another copy in sync has intact, a guest gets it only
 //     at level ft, or if the other host is late or does not recognize a device without an identity. Images of that guest may have it
 //     too. A to-do then names the good one.

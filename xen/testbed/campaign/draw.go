@@ -39,6 +39,7 @@ type author struct {
 	holes    bool    // its disks are sparse
 	risk     float64 // the chance that a command is disrupted
 
+	scrubs    *rand.Rand          // decides where the command scrub is added; nil: nowhere
 	snapshots map[string][]string // the names that were given, by VM; nil: the plan has none
 }
 
@@ -46,6 +47,9 @@ type author struct {
 func Draw(seed uint64) *Plan {
 	a := &author{Rand: rand.New(rand.NewPCG(seed, 0x6f70)), stopped: map[string]bool{}}
 	a.silent, a.rots, a.holes = hasSilentFaults(seed), hasRot(seed), hasHoles(seed)
+	if seed >= FirstScrubSeed {
+		a.scrubs = rand.New(rand.NewPCG(seed, 0x7363))
+	}
 	if seed%2 == 0 && !a.silent || a.rots {
 		a.snapshots = map[string][]string{}
 	}
@@ -197,6 +201,7 @@ func (a *author) episode(write func(*author)) {
 		a.fault(a.host())
 		a.wait(100*time.Millisecond, 6*time.Second)
 	}
+	a.maybeScrub(0.1)
 	write(a)
 	if a.chance(0.1) {
 		a.add("probe %s", a.host())

@@ -51,6 +51,9 @@ func (w *world) effectOf(op *operation) func() bool {
 	if op.Command == "backup" { // see checkBackupRecord and backupWatch
 		return nil
 	}
+	if op.Command == "scrub" { // see checkScrub
+		return nil
+	}
 	for _, kind := range []func(*operation) func() bool{
 		w.effectOnGuest, w.effectOnCopies, w.effectOnMembers, w.effectOnMachines, w.effectOnSnapshots, w.effectOnSettings,
 	} {

@@ -28,6 +28,7 @@ func (a *author) rot(what string, hosts ...string) {
 		a.add("rot VM %s %s %d %s", host, what, slot, pick(a, "wrong", "wrong", "unreadable"))
 		slot = (slot + 1 + a.IntN(coldSlots-1)) % coldSlots
 	}
+	a.maybeScrub(0.25)
 }
 
 func (a *author) someHomes() []string {

@@ -42,6 +42,7 @@ type operation struct {
 	configs   map[string]pool.Config
 	data      *dataset
 	owed      writes
+	rots      int         // how many of copyRots there were
 	deletes   []*snapshot // those that it certainly means
 
 	overlapped bool // another operation ran at the same time, or somebody cancelled it
@@ -119,7 +120,7 @@ func (w *world) beginOperation(op *operation) {
 		}
 	}
 	op.faults, op.overrides, op.healthy = w.result.Faults, w.settledOverrides, w.healthy()
-	op.began, op.configs = time.Now(), w.configs
+	op.began, op.configs, op.rots = time.Now(), w.configs, len(w.copyRots)
 	if v := w.vms[op.Vm]; v != nil {
 		op.data, op.owed = v.current, w.owed(v.current)
 		if op.Command == "take_snapshot" || op.Command == "store_backup" {
@@ -195,11 +196,14 @@ func (w *world) checkOutcome(op *operation) {
 		}
 		w.checkCopies(op)
 		w.checkDeletionWarns(op)
+		w.checkScrub(op)
 	case !w.undisturbed(op):
 	case state == v1.Operation_NOT_KNOWN && op.Code == "NO_ANSWER" && w.awaitsAdmission(op.configs[op.Vm]):
 	case state == v1.Operation_NOT_KNOWN && op.Code == "NO_ANSWER" && op.Command == "stop" && w.isPoweringOff(op.configs[op.Vm]):
 	case state == v1.Operation_CANCELLED, op.Code == "OUTCOME_UNKNOWN", state == v1.Operation_NOT_KNOWN && op.Code == "NO_ANSWER":
 		w.violate(RuleUntrue, "%s has ended as %v, although nothing has disturbed it: %s", op, state, op.Text)
+	case op.Command == "scrub":
+		w.checkScrubFailure(op)
 	case op.Command == "drill" || op.Command == "test_recovery": // a rehearsal can take place, and fail
 	case op.replaces() && state == v1.Operation_FAILED && (op.data.replaced == nil || op.data.replaced.op != op): // it boots as it was
 	case state != v1.Operation_NOT_KNOWN && !op.heldBefore && op.held && op.effect():
@@ -305,7 +309,7 @@ func (w *world) hasCauseToWait(op *operation) bool {
 		if w.cannotShutDown(op.Vm, s) {
 			return true
 		}
-	case "backup", "store_backup", "take_snapshot", "delete_snapshot":
+	case "backup", "store_backup", "take_snapshot", "delete_snapshot", "scrub":
 		return false
 	case "maintain":
 		return host == nil || w.stored.members.Maintenance.Has(host.number()) && (host.runsGuests() || !s.Redundant)
