@@ -110,6 +110,10 @@ To enable shell completion, see "holdfast completion --help".`,
 	root.SetVersionTemplate("{{.Version}}\n")
 	root.CompletionOptions.HiddenDefaultCmd = true
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
+		// The flags of an unknown command are unknown too, but the command is the error to report.
+		if words := cmd.Flags().Args(); cmd.HasSubCommands() && cmd.Use == cmd.Name() && len(words) > 0 {
+			return knownCommand(cmd, words)
+		}
 		return fmt.Errorf("%w; %q lists the flags", err, cmd.CommandPath()+" --help")
 	})
 	addByJob(root, append(a.poolCommands(), a.certifyCommand(), a.campaignCommand(), a.replayCommand(), a.reduceCommand(),

@@ -82,6 +82,7 @@ func TestBadInput(t *testing.T) {
 		{"no worker", []string{"certify", "--jobs", "0"}, []string{"--jobs 0"}},
 		{"bad seed", []string{"certify", "--seed", "-1"}, []string{"--seed"}},
 		{"unknown flag", []string{"certify", "--bogus"}, []string{"--bogus", "--help"}},
+		{"unknown command with its flags", []string{"scrab", "erp", "--socket", "x"}, []string{`unknown command "scrab"`, `"scrub"`}},
 		{"unknown command", []string{"certfy"}, []string{`"certfy"`, "certify"}},
 		{"near a hidden command", []string{"failover"}, []string{"lists the commands"}},
 		{"no argument of a subcommand", []string{"recovery", "start"}, []string{"holdfast recovery start VM"}},
