@@ -1,14 +1,10 @@
 package backups
 
 import (
-	"bufio"
 	"context"
-	"encoding/binary"
 	"fmt"
 	"io"
 	"net"
-	"slices"
-	"time"
 
 	"google.golang.org/protobuf/encoding/protojson"
 
@@ -21,13 +17,7 @@ import (
 )
 
 // A member that does not have a VM passes its backup on from the host that does. That host authorizes it and records its event.
-//
-//	host ──► length, data ──► member ──► caller      the host waits for one byte after each frame, so a caller may stall
-//	host ──► 0, length, answer ──► member
-const (
-	streamBackup = "manage.backup"
-	maxFrame     = 1 << 20
-)
+const streamBackup = "manage.backup"
 
 func (m *Commands) hostOfBackup(r runner.Request) string { return m.hostOfImage(r.Argument("vm")) }
 
@@ -72,52 +62,15 @@ func (m *Commands) BackUpAnywhere(ctx context.Context, r runner.Request, to io.W
 	if err != nil {
 		return nil, runner.AnswerError{Answer: runner.NoAnswerFrom(name, false)}
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	context.AfterFunc(ctx, func() { _ = conn.Close() })
-	go m.cancelWhenLost(ctx, cancel, host)
-	answer, err := receiveBackup(conn, to)
+	answer := &v1.DoResponse{}
+	text, err := m.cfg.Cluster.ReceiveData(ctx, host, conn, to)
+	if err == nil {
+		err = runner.Lenient.Unmarshal(text, answer)
+	}
 	if err != nil {
 		return nil, runner.Refuse(model.CodeFailed, fmt.Sprintf("The backup of %s failed: its transfer from %s was interrupted.", r.GetBackup().GetVm(), name), "")
 	}
 	return answer, nil
-}
-
-// cancelWhenLost ends a transfer from a host that has failed. A connection on which this member only reads does not show that.
-func (m *Commands) cancelWhenLost(ctx context.Context, cancel context.CancelFunc, host model.NodeID) {
-	defer cancel()
-	for heard := true; heard; heard, _ = runner.InLoop(m.node, func() bool { return m.Heard().Has(host) }) {
-		select {
-		case <-time.After(time.Second):
-		case <-ctx.Done():
-			return
-		}
-	}
-}
-
-func receiveBackup(conn net.Conn, to io.Writer) (*v1.DoResponse, error) {
-	buffer := make([]byte, maxFrame)
-	for {
-		data, err := readFrame(conn, buffer)
-		if err != nil {
-			return nil, err
-		}
-		if len(data) == 0 {
-			break
-		}
-		if _, err := to.Write(data); err != nil {
-			return nil, err
-		}
-		if _, err := conn.Write([]byte{0}); err != nil {
-			return nil, err
-		}
-	}
-	text, err := readFrame(conn, buffer)
-	if err != nil {
-		return nil, err
-	}
-	answer := &v1.DoResponse{}
-	return answer, runner.Lenient.Unmarshal(text, answer)
 }
 
 // serveBackup is the other side of backUpAnywhere. After an error it has nobody to tell, and closes the connection.
@@ -126,46 +79,11 @@ func (m *Commands) serveBackup(ctx context.Context, _ model.NodeID, f *runner.Fo
 	if runner.Lenient.Unmarshal(f.Request, r.DoRequest) != nil {
 		return
 	}
-	to := bufio.NewWriterSize(frameWriter{conn}, maxFrame)
-	answer, err := m.Transfer(ctx, r, r.GetBackup() != nil, func(ctx context.Context) (*v1.DoResponse, error) { return m.backUp(ctx, r, to) })
-	if err != nil || to.Flush() != nil {
-		return
-	}
-	if text, err := protojson.Marshal(answer); err == nil && writeFrame(conn, nil) == nil {
-		_ = writeFrame(conn, text)
-	}
-}
-
-// frameWriter sends data, and waits until the other member has passed it on.
-type frameWriter struct{ conn net.Conn }
-
-func (w frameWriter) Write(b []byte) (n int, err error) {
-	for frame := range slices.Chunk(b, maxFrame) {
-		if err := writeFrame(w.conn, frame); err != nil {
-			return n, err
+	cluster.SendData(conn, func(to io.Writer) ([]byte, error) {
+		answer, err := m.Transfer(ctx, r, r.GetBackup() != nil, func(ctx context.Context) (*v1.DoResponse, error) { return m.backUp(ctx, r, to) })
+		if err != nil {
+			return nil, err
 		}
-		if _, err := io.ReadFull(w.conn, make([]byte, 1)); err != nil {
-			return n, err
-		}
-		n += len(frame)
-	}
-	return n, nil
-}
-
-func writeFrame(to io.Writer, data []byte) error {
-	frame := net.Buffers{binary.BigEndian.AppendUint32(nil, uint32(len(data))), data}
-	_, err := frame.WriteTo(to)
-	return err
-}
-
-func readFrame(from io.Reader, buffer []byte) ([]byte, error) {
-	var length uint32
-	if err := binary.Read(from, binary.BigEndian, &length); err != nil {
-		return nil, err
-	}
-	if int(length) > len(buffer) {
-		return nil, fmt.Errorf("a frame has %d bytes", length)
-	}
-	_, err := io.ReadFull(from, buffer[:length])
-	return buffer[:length], err
+		return protojson.Marshal(answer)
+	})
 }
