@@ -97,7 +97,7 @@ func (r *Reader) Extract(write func(disk int, b []byte, offset int64) error) err
 		if h.Name == checksumName {
 			return r.verify()
 		}
-		disk, offset, valid := r.locate(h)
+		disk, offset, valid := r.Manifest.locate(h)
 		if !valid {
 			return r.damaged(fmt.Errorf("its member %q of %d bytes belongs to no disk", h.Name, h.Size))
 		}
@@ -121,13 +121,13 @@ func (r *Reader) Extract(write func(disk int, b []byte, offset int64) error) err
 }
 
 // locate returns where the data of a member belongs.
-func (r *Reader) locate(h *tar.Header) (disk int, offset int64, valid bool) {
+func (m *Manifest) locate(h *tar.Header) (disk int, offset int64, valid bool) {
 	rest, isPiece := strings.CutPrefix(h.Name, diskFolder)
 	name, number, _ := strings.Cut(rest, "/")
-	disk = slices.IndexFunc(r.Manifest.Disks, func(d Disk) bool { return d.Name == name })
+	disk = slices.IndexFunc(m.Disks, func(d Disk) bool { return d.Name == name })
 	offset, err := strconv.ParseInt(number, 10, 64)
 	plain := h.Typeflag == tar.TypeReg && h.Format == tar.FormatUSTAR
-	return disk, offset, isPiece && plain && disk >= 0 && err == nil && offset >= 0 && offset <= r.Manifest.Disks[disk].Size-h.Size
+	return disk, offset, isPiece && plain && disk >= 0 && err == nil && offset >= 0 && offset <= m.Disks[disk].Size-h.Size
 }
 
 // verify reads the trailer, whose first block has just been read. Only zeros may follow it, as a tape drive or dd adds them.
