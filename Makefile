@@ -270,7 +270,7 @@ script-lint: ## check the types of the console's script
 
 plain: overlay
 	$(TEST) $(SEEDED) $(PLAIN)
-	$(TEST) -run '^TestResticRecipe|^TestEveryCommandInEveryPhase|^TestNUT$(if $(SLOW),|$(SLOW_NAMES))' ./cmd/holdfast ./cmd/holdfast/operate
+	$(TEST) -run '^TestResticRecipe|^TestEveryCommandInEveryPhase|^TestFilesOfRealFileSystems|^TestNUT$(if $(SLOW),|$(SLOW_NAMES))' ./cmd/holdfast ./cmd/holdfast/operate
 	$(GO) test $(LIGHT) -vet=off ./xen/member/link
 	@$(MAKE) --no-print-directory planted
 
@@ -367,7 +367,7 @@ workload-bench: build ## measure xz, iperf3, fio, pgbench and Redis in a Debian 
 clean: ## remove what the other targets wrote
 	rm -rf bin out
 
-test-deps: debian-test-deps $(NPM) $(TOOLS)/bin/mailpit $(TOOLS)/bin/promtool $(TOOLS)/bin/ovs-vsctl $(TOOLS)/bin/ifup ## install what tests need: Chromium, npm packages, Mailpit, mandoc, promtool, Open vSwitch, restic, NUT
+test-deps: debian-test-deps $(NPM) $(TOOLS)/bin/mailpit $(TOOLS)/bin/promtool $(TOOLS)/bin/ovs-vsctl $(TOOLS)/bin/ifup ## install what tests need: Chromium, npm packages, Mailpit, mandoc, promtool, Open vSwitch, restic, NUT, guestfish
 
 debian-test-deps:
 	@$(INSTALL_TOOLS) test-packages

@@ -27,7 +27,7 @@ var restricted = map[string]struct{ to, because string }{
 	"holdfast/xen/dom0/kernel":      {"", "disks are attached through hypervisor.Attacher"},
 	"holdfast/xen/network/plug":     {"", "guests' traffic is controlled through guestnet.Network"},
 	"holdfast/xen/hypervisor/xlcfg": {"vm/guestconfig", "the others must work with any toolstack"},
-	"holdfast/xen/disk/nbd":         {"vm/volume vm/sharedstorage", "they alone serve disks"},
+	"holdfast/xen/disk/nbd":         {"vm/volume vm/sharedstorage ops/files", "they alone serve disks"},
 	"holdfast/xen/api/holdfast/v1": {
 		"ops observe web core/events pool/operations", "the API's schema must be free to change without touching replication",
 	},

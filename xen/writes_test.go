@@ -77,6 +77,10 @@ var writers = map[string]map[string]int{
 		"xen/ops/exports/exports.go": 1,
 		"xen/ops/exports/upload.go":  2,
 	},
+	"the temporary files of libguestfs, in folders of their own, and that program": {
+		"xen/ops/files/guestfish.go": 5,
+		"xen/ops/files/session.go":   1,
+	},
 	"the pool's ISO images, in folders of their own": {
 		"xen/ops/discs/obtain.go": 2,
 		"xen/ops/discs/store.go":  3,

@@ -147,6 +147,7 @@ func (p places) work(ctx context.Context, c member.Config, log *slog.Logger) err
 	cfg.ConfigFile, cfg.InspectMachine = p.config, true
 	if p.state == member.StateFolder { // a further daemon on a machine, as in a test, must leave that alone
 		cfg.Helper = api.DialHelper(api.HelperSocket)
+		cfg.Scratch = "/var/cache/holdfast"
 	}
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 // used only if it is known to be harmless. An export is read without root's rights, and supplies no configuration.
 // It can lose data only if an administrator confirms that with a VM's name: by deleting that
 // VM or its snapshots, or by replacing its disks. It can never delete a backup. It erases a host's disk only with that host's name,
-// and one that may have data of VMs only with root's password.
+// and one that may have data of VMs only with root's password. An administrator's browser can read the files in a snapshot or backup.
 
 var notForBrowsers = []string{
 	rpc.PoolInviteProcedure, rpc.PoolHaltProcedure, rpc.PoolGoOnProcedure, rpc.AccessInviteUserProcedure, downloadPath, uploadPath,

@@ -39,6 +39,9 @@ var leastRole = map[string]Role{
 
 	rpc.DestinationsListProcedure: Viewer,
 
+	rpc.FilesListProcedure: Admin,
+	filePath:               Admin,
+
 	rpc.MachinesListProcedure: Viewer,
 
 	rpc.DiscsListProcedure:   Viewer,
@@ -113,6 +116,9 @@ func Handler(member Member) http.Handler {
 	}
 	if writer, can := member.(ExportWriter); can {
 		handleExports(mux, writer)
+	}
+	if reader, can := member.(FileReader); can {
+		handleFiles(mux, reader)
 	}
 	if server, can := member.(GuestConsoleServer); can {
 		handleGuestConsoles(mux, server)

@@ -12,6 +12,7 @@ import (
 
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
 
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/api/holdfast/v1/holdfastv1connect"
@@ -60,7 +61,7 @@ func (c client) Upload(ctx context.Context, command *v1.DoRequest, from io.Reade
 	return readAnswer(response)
 }
 
-func (c client) post(ctx context.Context, path string, command *v1.DoRequest, data io.Reader) (*http.Response, error) {
+func (c client) post(ctx context.Context, path string, command proto.Message, data io.Reader) (*http.Response, error) {
 	if err := checkUTF8(command); err != nil {
 		return nil, err
 	}
@@ -72,6 +73,8 @@ func (c client) post(ctx context.Context, path string, command *v1.DoRequest, da
 	if err != nil {
 		return nil, err
 	}
+	request.Header.Set("Content-Type", jsonType)
+	request.Header.Set("TE", "trailers")
 	return c.http.Do(request)
 }
 

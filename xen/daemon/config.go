@@ -64,6 +64,9 @@ type Config struct {
 	BackupRoots []string
 	// CommandProgram is the path of the command holdfast, which reads exports for the console; empty: the console cannot import here.
 	CommandProgram string
+	// Scratch is the folder for the temporary files of libguestfs. It belongs to this daemon alone, and every user must be able to reach
+	// it. Empty: this host reads no files from snapshots and backups.
+	Scratch string
 	// ListenDisk opens the socket at a path in Disks.Sockets on which a guest's disk is served; nil: a Unix socket.
 	ListenDisk func(path string) (net.Listener, error)
 	// Quiet turns packet mirroring off: the other host gets no copy of what clients send to the guests on this one.

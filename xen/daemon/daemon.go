@@ -50,6 +50,7 @@ func Run(ctx context.Context, cfg Config) error {
 	go d.rpo.Run()
 	go d.backups.Run()
 	d.exports.Start(d.node.Context())
+	go d.files.RemoveLeftovers()
 	d.notifier.Start()
 	d.remote.Start(d.node.Context())
 	go d.upgrade.Run()

@@ -2,10 +2,12 @@ package daemon
 
 import (
 	"context"
+	"io"
 
 	"connectrpc.com/connect"
 
 	"holdfast/xen/api"
+	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/api/holdfast/v1/holdfastv1connect"
 	"holdfast/xen/observe/notify"
 	"holdfast/xen/ops/destinations"
@@ -36,6 +38,11 @@ func (o operators) WriteExport(ctx context.Context, chunk api.ExportChunk) error
 	return o.parts.exports.WriteExport(ctx, chunk)
 }
 
+// ReadFile implements api.FileReader.
+func (o operators) ReadFile(ctx context.Context, r *v1.FilesRequest, to io.Writer) (*v1.FilesResponse, error) {
+	return o.parts.files.ReadFile(ctx, r, to)
+}
+
 func (p *parts) services() []api.Service {
 	return []api.Service{
 		p.remote.Service(),
@@ -46,6 +53,7 @@ func (p *parts) services() []api.Service {
 		api.NewService[holdfastv1connect.DiagnosticsHandler](holdfastv1connect.NewDiagnosticsHandler, p.diagnostics),
 		api.NewService[holdfastv1connect.DiscsHandler](holdfastv1connect.NewDiscsHandler, p.discs),
 		api.NewService[holdfastv1connect.ExportsHandler](holdfastv1connect.NewExportsHandler, p.exports),
+		api.NewService[holdfastv1connect.FilesHandler](holdfastv1connect.NewFilesHandler, p.files),
 		api.NewService[holdfastv1connect.MachinesHandler](holdfastv1connect.NewMachinesHandler, p.machines),
 		api.NewService[holdfastv1connect.OperationsHandler](holdfastv1connect.NewOperationsHandler, p.operations),
 		api.NewService[holdfastv1connect.QualificationHandler](holdfastv1connect.NewQualificationHandler, p.qualify),

@@ -32,6 +32,7 @@ import (
 	"holdfast/xen/ops/discs"
 	"holdfast/xen/ops/drill"
 	"holdfast/xen/ops/exports"
+	"holdfast/xen/ops/files"
 	"holdfast/xen/ops/guestconsole"
 	"holdfast/xen/ops/machines"
 	"holdfast/xen/ops/manage"
@@ -106,6 +107,7 @@ type parts struct {
 	history     *history.Recorder
 	watch       *watch.Service
 	consoles    *guestconsole.Service
+	files       *files.Service
 
 	// links are the cluster's. Guests and volumes exist before it, because it calls them as soon as it listens.
 	links struct{ *link.Net }
@@ -331,6 +333,9 @@ func (p *parts) openManagement(cfg *Config) {
 		Root: cfg.SystemRoot, Version: cfg.Version, Boot: cfg.Boot, State: cfg.State, Disks: cfg.Disks.Folder, Volumes: p.volumes,
 	})
 	p.consoles = guestconsole.New(guestconsole.Config{Node: p.node, Events: p.events, Cluster: p.cluster, Guests: p.guests, Consoles: p.can.Consoles})
+	p.files = files.New(files.Config{
+		Node: p.node, Events: p.events, Cluster: p.cluster, Snapshots: p.volumes.Snapshots(), Backups: p.folders, Folder: cfg.Scratch,
+	})
 	audit.Start(audit.Config{Node: p.node, Events: p.events, Cluster: p.cluster})
 	p.history = history.New(history.Config{Node: p.node, Cluster: p.cluster, Status: p.status})
 	p.watch = watch.New(watch.Config{
@@ -412,6 +417,9 @@ func (p *parts) close(cfg *Config) {
 		if p.discs != nil {
 			p.discs.Wait()
 			p.snapshots.Wait()
+		}
+		if p.files != nil {
+			p.files.Wait()
 		}
 		if p.rpo != nil {
 			p.rpo.Close()

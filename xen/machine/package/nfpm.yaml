@@ -42,7 +42,7 @@ contents:
   - {dst: /usr/share/doc/holdfast, type: dir, packager: rpm, file_info: {mode: 0755}}
 overrides:
   deb:
-    suggests: [xen-utils, qemu-utils]
+    suggests: [xen-utils, qemu-utils, guestfish, libguestfs-xfs]
     # With conflicts, this lets dpkg exchange the packages. In an .rpm it would have every update do so.
     replaces: [holdfast-witness]
     scripts:

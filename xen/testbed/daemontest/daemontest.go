@@ -97,6 +97,8 @@ type Member struct {
 	// Backups and BackupRoots are those of daemon.Config, from the next Start on.
 	Backups     member.Destinations
 	BackupRoots []string
+	// Scratch is that of daemon.Config, from the next Start on.
+	Scratch string
 	// SystemRoot is that of daemon.Config, from the next Start on.
 	SystemRoot string
 	// Ports stands for the bridges of its Host, from the next Start on; nil: it has none.
@@ -357,7 +359,7 @@ func (m *Member) config() daemon.Config {
 	if !m.ShortEpochs {
 		cfg.Engine.Pair.Epoch = 50 * time.Millisecond
 	}
-	cfg.Cable = m.Cable
+	cfg.Cable, cfg.Scratch = m.Cable, m.Scratch
 	cfg.BePatient(m.Patience)
 	cfg.CheckpointMemory, cfg.Backups, cfg.BackupRoots = m.CheckpointMemory, m.Backups, m.BackupRoots
 	cfg.State, cfg.Log = m.folder, slog.New(slog.NewTextHandler(output(), &slog.HandlerOptions{Level: slog.LevelDebug})).With("at", m.identity.Name)

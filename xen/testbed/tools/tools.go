@@ -54,3 +54,17 @@ func folder(t testing.TB) string {
 	t.Fatal("the test does not run inside the module's folder")
 	return ""
 }
+
+// PublicFolder is like t.TempDir, for a program that a test runs as another user.
+func PublicFolder(t testing.TB) string {
+	t.Helper()
+	dir, err := os.MkdirTemp("", "holdfast-test-")
+	if err == nil {
+		t.Cleanup(func() { _ = os.RemoveAll(dir) })
+		err = os.Chmod(dir, 0o755)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return dir
+}

@@ -160,6 +160,7 @@ func (m *Member) config(sockets *memnet.Stack) daemon.Config {
 		cfg.Backups = member.Destinations{backupDestination: {Folder: m.pool.folder}}
 		maps.Copy(cfg.Backups, m.pool.options.Backups)
 		cfg.BackupRoots = []string{m.pool.BackupRoot()}
+		cfg.Scratch = filepath.Join(m.pool.scratch(), m.name)
 		cfg.CommandProgram = m.pool.options.CommandProgram
 	}
 	return cfg

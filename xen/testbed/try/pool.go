@@ -99,6 +99,9 @@ func Start(ctx context.Context, options Options) (*Pool, error) {
 // BackupRoot is the path that the hosts allow for pool-wide destinations, and for files to import.
 func (p *Pool) BackupRoot() string { return filepath.Join(p.folder, "mnt") }
 
+// scratch lies beside the pool's folder, because libguestfs runs as a user who may not enter that.
+func (p *Pool) scratch() string { return p.folder + "-scratch" }
+
 // makeBackupRoot makes that folder usable although nothing is mounted there.
 func (p *Pool) makeBackupRoot(context.Context) error {
 	if err := os.Mkdir(p.BackupRoot(), 0o755); err != nil {
@@ -192,7 +195,7 @@ func (p *Pool) Close() error {
 		p.front.close()
 	}
 	p.workers.Wait()
-	return os.RemoveAll(p.folder)
+	return errors.Join(os.RemoveAll(p.folder), os.RemoveAll(p.scratch()))
 }
 
 // Await waits until something holds of the pool as this member sees it.

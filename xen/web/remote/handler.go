@@ -153,6 +153,9 @@ func (c *call) serveAuthenticated(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(answerTimeout))
+		if api.IsFileDownload(r.URL.Path) && caller.Role == api.Admin {
+			defer startTransfer(ctx, w)()
+		}
 	}
 	if errors.Is(context.Cause(ctx), access.ErrRevoked) { // while its body was arriving
 		refuse(w, http.StatusUnauthorized, connect.CodeUnauthenticated, access.ErrRevoked.Error())

@@ -68,6 +68,9 @@ var routes = map[string]string{
 
 	"/holdfast.v1.Destinations/List": viewers,
 
+	"/holdfast.v1.Files/List": admins,
+	"/v1/file":                admins,
+
 	"/holdfast.v1.Discs/List":   viewers,
 	"/holdfast.v1.Discs/Begin":  admins,
 	"/holdfast.v1.Discs/Delete": admins,
@@ -178,7 +181,7 @@ var commands = []struct{ field, body, want string }{
 }
 
 func TestTablesAreComplete(t *testing.T) {
-	paths := []string{"/v1/download", "/v1/upload", "/v1/disc", "/v1/export"}
+	paths := []string{"/v1/download", "/v1/upload", "/v1/disc", "/v1/export", "/v1/file"}
 	protoregistry.GlobalFiles.RangeFilesByPackage("holdfast.v1", func(file protoreflect.FileDescriptor) bool {
 		for i := range file.Services().Len() {
 			service := file.Services().Get(i)

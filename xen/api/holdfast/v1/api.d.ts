@@ -251,6 +251,31 @@ declare namespace API {
     unplugged: boolean;
     needsNetwork: boolean;
   }
+  interface FilesRequest {
+    vm: string;
+    snapshot: string;
+    destination: string;
+    backup: string;
+    path: string;
+    after: string;
+    host: string;
+  }
+  interface FilesResponse {
+    host: string;
+    waiting: boolean;
+    unverified: boolean;
+    folder: boolean;
+    entries: FileEntry[];
+    more: boolean;
+  }
+  interface FileEntry {
+    name: string;
+    kind: FileEntry_Kind;
+    bytes: string;
+    modified?: string;
+    detail: string;
+  }
+  type FileEntry_Kind = "KIND_UNSPECIFIED" | "FILE" | "FOLDER" | "LINK" | "SPECIAL" | "FILE_SYSTEM" | "UNREADABLE";
   interface ListMachinesRequest {
     member: string;
     refresh: boolean;
@@ -1316,6 +1341,7 @@ declare namespace API {
     "Exports/Renew": [Upload, Upload];
     "Exports/End": [Upload, Upload];
     "Exports/Inspect": [ExportSource, ExportPreview];
+    "Files/List": [FilesRequest, FilesResponse];
     "Machines/List": [ListMachinesRequest, ListMachinesResponse];
     "Operations/List": [ListOperationsRequest, ListOperationsResponse];
     "Operations/Wait": [WaitOperationRequest, WaitOperationResponse];

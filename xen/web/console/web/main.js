@@ -31,6 +31,7 @@ const pages = new Map(
     import: lazy("Import", "guests", async () => (await import("./pages/import.js")).importPage),
     backups: backupsPage,
     "backups/*": backupsPage,
+    "files/*": lazy("Files", "backups", async () => (await import("./pages/files.js")).filesPage),
     "vm/*": vmPage,
     "screen/*": guestConsolePage("screen"),
     "serial/*": guestConsolePage("serial"),

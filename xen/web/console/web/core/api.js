@@ -73,8 +73,42 @@ export async function post(route, request, timeoutMs = 60_000) {
   }
   const body = parse(text);
   if (response.ok && body) return body;
-  if (response.status === 401) sessionEnded(route);
-  throw new CallError(body?.code ?? "unknown", body?.message ?? `The member answered with HTTP status ${response.status}.`);
+  throw refusal(route, response.status, body);
+}
+
+/**
+ * Returns a guest's file, or a folder as a tar file, once all of it has arrived. The browser keeps a large one on its disk.
+ * @param {Draft<API.FilesRequest>} request
+ * @param {AbortSignal} signal
+ * @param {(bytes: number) => void} onData
+ */
+export async function fetchFile(request, signal, onData) {
+  const headers = { ...sessionHeaders(), "Content-Type": "application/json" };
+  const counter = new TransformStream({
+    transform(chunk, output) {
+      onData(chunk.byteLength);
+      output.enqueue(chunk);
+    },
+  });
+  let response, text;
+  try {
+    response = await fetch("/v1/file", { method: "POST", headers, body: JSON.stringify(request), signal });
+    if (response.ok) return await new Response(response.body?.pipeThrough(counter)).blob();
+    text = await response.text();
+  } catch {
+    throw new CallError("unavailable", "The download broke off. The events may say why. For a very large one, use the command line.");
+  }
+  throw refusal("/v1/file", response.status, parse(text));
+}
+
+/**
+ * @param {string} route
+ * @param {number} status
+ * @param {{code?: string, message?: string} | undefined} body
+ */
+function refusal(route, status, body) {
+  if (status === 401) sessionEnded(route);
+  return new CallError(body?.code ?? "unknown", body?.message ?? `The member answered with HTTP status ${status}.`);
 }
 
 /** @param {string} text may be a proxy's error page */

@@ -8,6 +8,7 @@ import { every, resource } from "../core/resource.js";
 import { href } from "../core/router.js";
 import { bytes, list, moment } from "../model/format.js";
 import { jobsCard } from "../ui/backup_jobs.js";
+import { filesButton } from "../ui/files.js";
 import { card, empty, heading, loaded, notice, table, vmLink } from "../ui/parts.js";
 
 const quiet = { class: "quiet" };
@@ -50,6 +51,7 @@ function destinationCard({ name, folder, share, poolWide, backups, errors, unava
     const exists = vms.some((vm) => vm.name === backup.vm);
     const owner = exists ? vmLink(backup.vm) : [backup.vm, h("p.sub", null, "Not in the pool")];
     const buttons = [
+      filesButton({ vm: backup.vm, destination: name, backup: backup.name }),
       exists && actionButton(restoreInPlace(name, backup), "Restore", quiet),
       actionButton(restoreAsNew(name, backup), "Restore as new VM", quiet),
     ];

@@ -230,12 +230,13 @@ export function searchBox(label, value, change) {
 }
 
 /**
- * Saves a file.
+ * Saves a file. Its type keeps the browser from rendering it.
  * @param {string} name
  * @param {BlobPart} content
  */
 export function download(name, content) {
-  const link = Object.assign(document.createElement("a"), { download: name, href: URL.createObjectURL(new Blob([content])) });
+  const blob = new Blob([content], { type: "application/octet-stream" });
+  const link = Object.assign(document.createElement("a"), { download: name, href: URL.createObjectURL(blob) });
   link.click();
   setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
 }

@@ -5,6 +5,7 @@ import { setSnapshotSchedule } from "../actions/policies.js";
 import { cloneVM, deleteSnapshot, revertSnapshot, takeSnapshot } from "../actions/snapshots.js";
 import { h } from "../core/dom.js";
 import { duration, list, moment, retention } from "../model/format.js";
+import { filesButton } from "./files.js";
 import { badge, card, table } from "./parts.js";
 
 const quiet = { class: "quiet" };
@@ -59,6 +60,7 @@ function row(vm, snapshot) {
       h("div", null, moment(time), author && h("p.sub", null, `By ${author}`), expires && h("p.sub", null, `Expires ${moment(expires)}`)),
       h("div", null, list(hosts) || badge({ word: "No host", tone: "bad" }), reasons),
       [
+        filesButton({ vm, snapshot: id }),
         actionButton(revertSnapshot(vm, snapshot), "Revert", quiet),
         actionButton(cloneVM(vm, snapshot), "Clone", quiet),
         actionButton(deleteSnapshot(vm, snapshot), "Delete", quiet),
