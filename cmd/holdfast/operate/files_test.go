@@ -177,6 +177,7 @@ func TestFilesOfRealFileSystems(t *testing.T) {
 	left, err := os.ReadDir(p.B.Scratch)
 	require.NoError(t, err)
 	assert.Len(t, left, 2)
+	checkRottenSnapshot(t, snapshot, p.B, data)
 	p.B.Stop()
 	assert.Empty(t, filesIn(t, p.B.Scratch, "*"))
 }
@@ -226,6 +227,29 @@ func checkDamage(t *testing.T, s fileSource, data []byte) {
 	assert.Contains(t, s.fails(exitRefused, "get", "/xvda4", "-"), "may be damaged")
 	awaitEvent(t, s.at, "could not download /xvda4/bad")
 	assert.True(t, string(data) == s.succeeds("get", "/xvda4/data", "-"))
+}
+
+// The holder repairs the block as soon as a read has failed, so the appliance may succeed when it tries again.
+func checkRottenSnapshot(t *testing.T, s fileSource, holder *daemontest.Member, data []byte) {
+	paths, _ := filepath.Glob(holder.Copies(".snapshots/db-*/xvda.raw"))
+	require.Len(t, paths, 1)
+	image, err := os.ReadFile(paths[0])
+	require.NoError(t, err)
+	file, err := os.OpenFile(paths[0], os.O_WRONLY, 0)
+	require.NoError(t, err)
+	defer file.Close()
+	at := bytes.LastIndex(image, data[1<<20:][:64]) // in xvda4
+	_, err = file.WriteAt([]byte("rotten"), int64(at))
+	require.NoError(t, err)
+
+	s.list("/xvda2") // empties the appliance's cache of xvda4
+	var out bytes.Buffer
+	if said, code := s.runTo(&out, "get", "/xvda4/data", "-"); code == 0 {
+		assert.True(t, bytes.Equal(data, out.Bytes()))
+	} else {
+		t.Log(said)
+		assert.Contains(t, said, "b cannot read the snapshot monday of db: disk xvda")
+	}
 }
 
 func TestFilesWithoutAnAppliance(t *testing.T) {

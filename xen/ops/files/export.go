@@ -42,7 +42,7 @@ type exports struct {
 	room     *nbd.Room
 	serving  sync.WaitGroup
 	reading  sync.Mutex            // a source need not allow several reads at once
-	failure  atomic.Pointer[error] // of the first read that has failed
+	failure  atomic.Pointer[error] // of the last read that has failed
 }
 
 var errReadOnly = errors.New("the disk is read-only")
@@ -85,7 +85,7 @@ func (e *exports) read(disk int, offset int64, length int) ([]byte, error) {
 	e.reading.Lock()
 	defer e.reading.Unlock()
 	if err := e.disks.ReadAt(disk, blocks, begin); err != nil {
-		e.failure.CompareAndSwap(nil, new(fmt.Errorf("disk %s: %w", d.Name, err)))
+		e.failure.Store(new(fmt.Errorf("disk %s: %w", d.Name, err)))
 		return nil, err
 	}
 	return blocks[offset-begin:][:length], nil

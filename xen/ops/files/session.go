@@ -279,12 +279,7 @@ func (s *session) use(ctx context.Context, patience <-chan time.Time, work func(
 			booted, turn = nil, s.turn
 		case turn <- struct{}{}:
 			defer func() { <-s.turn }()
-			response, err := work(s.browser)
-			if err != nil {
-				return nil, s.explain(err)
-			}
-			response.Unverified = backup.Unverified(s.disks.disks)
-			return response, nil
+			return s.perform(work)
 		case <-patience:
 			if booted != nil {
 				s.postponeIdle() // the index of a large tar file takes longer than idleLimit
@@ -296,6 +291,20 @@ func (s *session) use(ctx context.Context, patience <-chan time.Time, work func(
 			return nil, ctx.Err()
 		}
 	}
+}
+
+// perform calls work, for a request that has the turn.
+func (s *session) perform(work func(*browser) (*v1.FilesResponse, error)) (*v1.FilesResponse, error) {
+	earlier := s.disks.failure.Load()
+	response, err := work(s.browser)
+	if failure := s.disks.failure.Load(); err == nil && response.Folder && failure != earlier {
+		err = *failure // ext4 skips the blocks of a folder that it cannot read, without an error
+	}
+	if err != nil {
+		return nil, s.explain(err)
+	}
+	response.Unverified = backup.Unverified(s.disks.disks)
+	return response, nil
 }
 
 // explain returns the error for a request that has failed, and ends the session unless only a command has.
