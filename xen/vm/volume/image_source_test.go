@@ -2,6 +2,7 @@ package volume
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"math/rand/v2"
 	"os"
@@ -45,7 +46,7 @@ func (v testVolume) storeImage(image *Image, id string, o snapstore.Options) (*s
 	for _, d := range v.disks {
 		m.Disks = append(m.Disks, archive.Disk{Name: d.vdev, Size: d.Size})
 	}
-	if err := v.Snapshots().Create(m, func(to []snapstore.Target) error { return snapstore.Copy(v.t.Context(), image, m.Disks, to, o) }); err != nil {
+	if err := v.Snapshots().Take(v.t.Context(), m, image, o); err != nil {
 		return nil, err
 	}
 	s, err := v.Snapshots().Open(id)
@@ -143,7 +144,13 @@ func TestSnapshotOfABlockDeviceWithLargeSectors(t *testing.T) {
 
 func TestSnapshotNeverHidesDamage(t *testing.T) {
 	tools.WithAndWithoutReflinks(t, func(t *testing.T, folder string) {
-		v := openVolume(t, copiesBelow(t, folder))
+		var v testVolume
+		v = openVolume(t, copiesBelow(t, folder), func(cfg *Config) {
+			cfg.FetchBlocks = func(ctx context.Context, _ model.NodeID, q *BlockRequest) (*BlockReply, error) {
+				return v.SupplyBlocks(ctx, q)
+			}
+		})
+		lost := []archive.Lost{{Disk: v.disks[0].vdev, Sectors: blockSectors}}
 		c := v.perform()
 		require.NoError(t, c.Write(0, block(1), true))
 		f, err := os.OpenFile(filepath.Join(v.Place("db").Folder, "data"), os.O_WRONLY, 0)
@@ -152,15 +159,17 @@ func TestSnapshotNeverHidesDamage(t *testing.T) {
 		require.NoError(t, errors.Join(err, f.Close()))
 
 		s, err := v.storeImage(v.takeImage(), "unnoticed", snapstore.Options{})
+		require.NoError(t, err)
 		if device.CanClone(device.System, f.Name(), folder) {
-			require.NoError(t, err)
-			err = s.ReadAt(0, make([]byte, sums.Block), 0)
+			require.ErrorIs(t, s.ReadAt(0, make([]byte, sums.Block), 0), disk.ErrWrong)
+		} else {
+			require.Equal(t, lost, s.Lost)
 		}
-		require.ErrorIs(t, err, disk.ErrWrong)
 
 		require.ErrorIs(t, c.Read(0, make([]byte, sums.Block)), disk.ErrWrong)
-		_, err = v.storeImage(v.takeImage(), "known", snapstore.Options{})
-		require.ErrorIs(t, err, disk.ErrWrong)
+		s, err = v.storeImage(v.takeImage(), "known", snapstore.Options{})
+		require.NoError(t, err)
+		require.Equal(t, lost, s.Lost)
 	})
 }
 
