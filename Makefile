@@ -36,7 +36,7 @@ export RAPID_SEED ?= 1
 # The same for the faults of TestTorture. An empty value draws new ones.
 export HOLDFAST_SEED ?= 1
 # Programs without which some tests are skipped.
-TEST_TOOLS  = ifup mailpit mandoc ovs-vsctl promtool qemu-img restic upsc
+TEST_TOOLS  = age ifup mailpit mandoc minio ovs-vsctl promtool qemu-img restic upsc
 # After make test, make test-all runs PLAIN in full: the packages whose sweeps -short cuts down. It runs RACE with -short under the
 # race detector: the command, the daemon, the lab, and the other packages that start goroutines.
 PLAIN       = ./xen/testbed/backend ./xen/testbed/campaign \
@@ -75,6 +75,7 @@ INSTALL_TOOLS = SUDO='$(SUDO)' GO='$(GO)' sh .ci/install-tools
 CONSOLE     = xen/web/console
 NPM         = $(TOOLS)/npm/node_modules
 MAILPIT     = github.com/axllent/mailpit@v1.35.1
+MINIO       = github.com/minio/minio@v0.0.0-20260212201848-7aac2a2c5b7c
 # A shell command that ends a recipe which lacks the tool $(1): with success, unless HOLDFAST_REQUIRE_TOOLS is 1.
 LACKS       = { echo "make $@: SKIPPED: $(1) is not installed"; [ "$$HOLDFAST_REQUIRE_TOOLS" != 1 ]; exit; }
 # What the lab needs beyond Go, by the names of Debian's packages.
@@ -367,7 +368,7 @@ workload-bench: build ## measure xz, iperf3, fio, pgbench and Redis in a Debian 
 clean: ## remove what the other targets wrote
 	rm -rf bin out
 
-test-deps: debian-test-deps $(NPM) $(TOOLS)/bin/mailpit $(TOOLS)/bin/promtool $(TOOLS)/bin/ovs-vsctl $(TOOLS)/bin/ifup ## install what tests need: Chromium, npm packages, Mailpit, mandoc, promtool, Open vSwitch, restic, NUT, guestfish
+test-deps: debian-test-deps $(NPM) $(TOOLS)/bin/mailpit $(TOOLS)/bin/minio $(TOOLS)/bin/promtool $(TOOLS)/bin/ovs-vsctl $(TOOLS)/bin/ifup ## install what tests need: Chromium, npm packages, Mailpit, MinIO, mandoc, promtool, Open vSwitch, restic, NUT, guestfish
 
 debian-test-deps:
 	@$(INSTALL_TOOLS) test-packages
@@ -377,7 +378,10 @@ $(NPM): $(CONSOLE)/package.json $(CONSOLE)/package-lock.json
 	@$(INSTALL_TOOLS) npm $(@D) $^
 
 $(TOOLS)/bin/mailpit:
-	@$(INSTALL_TOOLS) mailpit $(TOOLS) $(MAILPIT)
+	@$(INSTALL_TOOLS) server $(TOOLS) mailpit mailpit $(MAILPIT)
+
+$(TOOLS)/bin/minio:
+	@$(INSTALL_TOOLS) server $(TOOLS) minio minio-server $(MINIO)
 
 $(TOOLS)/bin/ifup: | debian-test-deps
 	@$(INSTALL_TOOLS) ifup $(TOOLS)

@@ -1,0 +1,178 @@
+package repository
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	// partialFolder has the objects that are being written.
+	partialFolder = "holdfast/partial"
+	// partialLife is after how long such a file counts as left by a host that has failed.
+	partialLife = 24 * time.Hour
+)
+
+// Folder is a Store on a file system, such as a mounted share. It cannot lock.
+type Folder struct {
+	Root *os.Root
+	// Admit precedes each write of data, and may refuse it.
+	Admit func() error
+
+	cleaned sync.Once
+	made    sync.Map // the folders that are known to be durable
+}
+
+// Put names the file only after it has been read back from the disk or server.
+func (f *Folder) Put(ctx context.Context, name string, data []byte, _ time.Time) error {
+	err := context.Cause(ctx)
+	if err == nil && len(data) > 0 {
+		err = f.Admit()
+	}
+	if err != nil {
+		return err
+	}
+	f.cleaned.Do(f.removeLeftovers)
+	if err := errors.Join(f.makeFolder(partialFolder), f.makeFolder(path.Dir(name))); err != nil {
+		return err
+	}
+	partial := partialFolder + "/" + rand.Text()
+	file, err := f.Root.OpenFile(partial, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = file.Write(data)
+	if err = errors.Join(err, file.Sync(), file.Close()); err == nil {
+		err = f.Get(ctx, partial, func(stored []byte) error {
+			if !bytes.Equal(stored, data) {
+				return errors.New("it returns other data than was written")
+			}
+			return nil
+		})
+	}
+	if err == nil {
+		err = f.Root.Rename(partial, name)
+	}
+	if err != nil {
+		_ = f.Root.Remove(partial) // or removeLeftovers does
+		return err
+	}
+	return f.syncFolder(path.Dir(name))
+}
+
+func (f *Folder) removeLeftovers() {
+	entries, _ := fs.ReadDir(f.Root.FS(), partialFolder) // the next backup tries again
+	for _, e := range entries {
+		if info, err := e.Info(); err == nil && time.Since(info.ModTime()) > partialLife {
+			_ = f.Root.Remove(partialFolder + "/" + e.Name())
+		}
+	}
+}
+
+func (f *Folder) makeFolder(name string) error {
+	if _, done := f.made.Load(name); done || name == "." {
+		return nil
+	}
+	if err := f.makeFolder(path.Dir(name)); err != nil {
+		return err
+	}
+	if err := f.Root.Mkdir(name, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	if err := f.syncFolder(path.Dir(name)); err != nil {
+		return err
+	}
+	f.made.Store(name, true)
+	return nil
+}
+
+func (f *Folder) syncFolder(name string) error {
+	folder, err := f.Root.Open(name)
+	if err != nil {
+		return err
+	}
+	return errors.Join(folder.Sync(), folder.Close())
+}
+
+var buffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}
+
+// useContent calls use with all that a reader has.
+func useContent(r io.Reader, use func(data []byte) error) error {
+	b := buffers.Get().(*bytes.Buffer)
+	defer buffers.Put(b)
+	b.Reset()
+	if _, err := b.ReadFrom(io.LimitReader(r, maxObject)); err != nil {
+		return err
+	}
+	return use(b.Bytes())
+}
+
+// Get reads past the page cache, and leaves nothing in it.
+func (f *Folder) Get(ctx context.Context, name string, use func(data []byte) error) error {
+	if err := context.Cause(ctx); err != nil {
+		return err
+	}
+	file, err := f.Root.OpenFile(name, os.O_RDONLY|unix.O_NONBLOCK, 0) // it may be a FIFO
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	if info, err := file.Stat(); err == nil && !info.Mode().IsRegular() {
+		return fmt.Errorf("%s: %w", name, ErrDamaged)
+	}
+	evict := func() { _ = unix.Fadvise(int(file.Fd()), 0, 0, unix.FADV_DONTNEED) } // it fails only for a pipe
+	evict()
+	defer evict()
+	if err = useContent(file, use); errors.Is(err, unix.EIO) { // a bad sector, or a wrong checksum of the file system
+		return fmt.Errorf("%w: %w", ErrDamaged, err)
+	}
+	return err
+}
+
+// List implements Store.
+func (f *Folder) List(ctx context.Context, folder string, visit func(name string)) error {
+	return fs.WalkDir(f.Root.FS(), folder, func(name string, e fs.DirEntry, err error) error {
+		switch {
+		case errors.Is(err, fs.ErrNotExist): // it was never made, or Remove has just taken it
+			return nil
+		case err != nil:
+			return err
+		case e.Type().IsRegular():
+			visit(name)
+		}
+		return context.Cause(ctx)
+	})
+}
+
+// Lock implements Store.
+func (*Folder) Lock(context.Context, string, time.Time) error { return errors.ErrUnsupported }
+
+// Remove also takes the folders of a generation that it leaves empty.
+func (f *Folder) Remove(ctx context.Context, name string) error {
+	if err := context.Cause(ctx); err != nil {
+		return err
+	}
+	if err := f.Root.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if strings.HasPrefix(name, indexFolder) { // it must not return after a power cut, when its pieces are gone
+		return f.syncFolder(indexFolder)
+	}
+	for _, folder := range []string{path.Dir(name), path.Dir(path.Dir(name))} {
+		if strings.HasPrefix(name, "holdfast/pieces/") && f.Root.Remove(folder) == nil {
+			f.made.Delete(folder)
+		}
+	}
+	return nil
+}
