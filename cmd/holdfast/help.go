@@ -13,7 +13,7 @@ var jobs = []struct{ title, commands string }{
 	{"Manage VMs", "start stop reboot protect migrate config set grow scrub disc iso create clone import move-copy forget delete"},
 	{"Use a VM without its network", "screen serial"},
 	{"Maintain hosts", "host update maintain resume upgrade power-down clear drill at"},
-	{"Back up and recover", "snapshot backup backups restore files destination cancel recovery fail-back"},
+	{"Back up and recover", "snapshot backup backups restore files destination backup-key export-backup cancel recovery fail-back"},
 	{"Set up the pool", "prepare-host init invite join qualify settings address leave"},
 	{"Place VMs by policy", "policies apply apart place"},
 	{"Manage remote access", "login logout access"},

@@ -141,7 +141,7 @@ var requests = map[string]string{
 	"config": "configure", "import": "import_vm", "upgrade": "restart_daemon", "alert mute": "mute", "alert unmute": "mute",
 	"recovery add": "add_recovery", "recovery test": "test_recovery", "recovery start": "fail_over", "recovery remove": "remove_recovery",
 	"snapshot take": "take_snapshot", "snapshot revert": "revert_snapshot", "snapshot delete": "delete_snapshot", "clone": "clone_vm",
-	"destination add": "set_destination", "destination remove": "set_destination",
+	"destination add": "set_destination", "destination remove": "set_destination", "backup-key add": "add_backup_key",
 	"host reboot": "reboot_member", "host use-disks": "use_disks", "host add-bridge": "add_bridge", "host add-link": "add_link",
 	"host add-key": "add_ssh_key",
 }

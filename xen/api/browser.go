@@ -42,6 +42,8 @@ func browserMayGive(r *v1.DoRequest) bool {
 		return true
 	case *v1.DoRequest_StoreBackup, *v1.DoRequest_RestoreBackup, *v1.DoRequest_SetDestination:
 		return true
+	case *v1.DoRequest_AddBackupKey: // another key would make the saved one useless
+		return !command.AddBackupKey.GetReplace()
 	case *v1.DoRequest_Update, *v1.DoRequest_AddSshKey, *v1.DoRequest_UseDisks: // what amounts to root's rights needs root's password
 		return true
 	case *v1.DoRequest_RebootMember, *v1.DoRequest_AddBridge, *v1.DoRequest_AddLink, *v1.DoRequest_Qualify, *v1.DoRequest_Drill:

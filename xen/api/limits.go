@@ -49,14 +49,14 @@ var maxLength = byField(map[int]string{
 		WaitOperationRequest.id CancelOperationRequest.id BeginDiscRequest.name DeleteDiscRequest.name
 		Upload.id ExportSource.upload BeginUploadRequest.File.name
 		Update.kit Update.sha256 UseDisks.disks UseDisks.use UseDisks.replace UseDisks.revision AddBridge.bridge AddBridge.nic AddLink.link AddLink.nics
-		SetDestination.user SetDestination.password FilesRequest.vm FilesRequest.snapshot FilesRequest.destination`,
+		SetDestination.user SetDestination.password SetDestination.format FilesRequest.vm FilesRequest.snapshot FilesRequest.destination`,
 
 	// Paths, secrets and other lines.
 	4 << 10: `Apply.file_name ChangeDisc.iso Claim.device CreateVM.iso Configure.add_nics DoRequest.order_id Import.folder LogInRequest.secret NewDisk.device
 		PasswordLogInRequest.password PasswordLogInRequest.new_password SetPasswordRequest.password SetPasswordRequest.current_password
 		RemovePasswordRequest.current_password ConfirmTOTPRequest.current_password
 		PollRequest.revision RedeemRequest.secret RestoreBackup.backup SetDestination.folder ExportSource.paths
-		DoRequest.root_password AddSSHKey.key FromExport.accepted_problems FilesRequest.backup FilesRequest.path FilesRequest.after`,
+		DoRequest.root_password AddBackupKey.key AddSSHKey.key FromExport.accepted_problems FilesRequest.backup FilesRequest.path FilesRequest.after`,
 
 	// Settings, and whatever may have the name of a member: earlier releases accepted any that the pool's log could store.
 	32 << 10: `PoolSettings.values CreateVM.on CreateVM.second NewVM.second

@@ -37,7 +37,7 @@ var leastRole = map[string]Role{
 	rpc.QualificationFlushProcedure:       Admin,
 	rpc.QualificationEndProcedure:         Admin,
 
-	rpc.DestinationsListProcedure: Viewer,
+	rpc.DestinationsListProcedure: Viewer, rpc.DestinationsNewKeyProcedure: Admin,
 
 	rpc.FilesListProcedure: Admin,
 	filePath:               Admin,

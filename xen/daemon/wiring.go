@@ -22,6 +22,7 @@ import (
 	"holdfast/xen/core/node"
 	"holdfast/xen/core/todo"
 	"holdfast/xen/disk/archive"
+	"holdfast/xen/disk/repository"
 	"holdfast/xen/member/journal"
 	"holdfast/xen/member/link"
 	"holdfast/xen/observe/audit"
@@ -293,6 +294,10 @@ func (p *parts) openManagement(cfg *Config) {
 	p.backups = backup.New(backup.Config{
 		Node: p.node, Events: p.events, Metrics: p.metrics, Placement: p.placement, Pool: cfg.Pool, Destinations: p.folders,
 		Operations: p.operations,
+		Ready:      func(ctx context.Context, vm string) error { return p.manager.CheckBackup(ctx, vm) },
+		Read: func(ctx context.Context, vm string, use func(repository.Image)) error {
+			return p.manager.ReadImage(ctx, vm, use)
+		},
 		Write: func(ctx context.Context, vm string, to io.Writer, progress func(uint32)) (archive.Manifest, error) {
 			return p.manager.WriteBackup(ctx, vm, to, progress)
 		},

@@ -20,7 +20,7 @@ import (
 // An incremental backup has to know what has changed since an earlier one. So each backup begins a period, and a table has the period in
 // which each MiB of the copy last changed. A copy has no table until a backup asks for it.
 //
-// The table shares the life cycle of the checksums, so a write costs no further system call:
+// The table shares the life cycle of the checksums, so a write costs no further system call while its page is in the cache:
 //
 //	a write                 notes its period when the data is written, and before its checksums are
 //	a clean close           syncs the table

@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -127,7 +128,7 @@ func (s fileSource) untar(path string) map[string]string {
 	}
 }
 
-// This runs in real time, and boots three appliances.
+// This runs in real time, and boots four appliances.
 func TestFilesOfRealFileSystems(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it takes minutes")
@@ -138,7 +139,10 @@ func TestFilesOfRealFileSystems(t *testing.T) {
 		m.Patience = 10
 	}
 	p.B.Scratch, p.B.Backups = tools.PublicFolder(t), member.Destinations{"nas": {Folder: nas}} // a has the snapshot too, but cannot read it
+	site := newIncrementalSite(t)
+	p.A.BackupRoots, p.B.BackupRoots = []string{site.root}, []string{site.root}
 	restart(p.A, p.B, p.W)
+	site.addTo(p, "vault")
 	config := filepath.Join(folder, "db.cfg")
 	text := fmt.Appendf(nil, "name = 'db'\ntype = 'pvh'\nmemory = 1\ndisk = [ '%s/xvda,raw,xvda,rw', '%[1]s/xvdb,raw,xvdb,rw' ]\n", folder)
 	require.NoError(t, os.WriteFile(config, text, 0o600))
@@ -178,6 +182,10 @@ func TestFilesOfRealFileSystems(t *testing.T) {
 	require.NoError(t, err)
 	assert.Len(t, left, 2)
 	checkRottenSnapshot(t, snapshot, p.B, data)
+
+	name := regexp.MustCompile(`Its name is (\S+)\.`).FindStringSubmatch(succeeds(t, p.A, "backup", "db", "--to", "vault", "--when-ready"))[1]
+	incremental := fileSource{t, p.B, []string{"--backup", name, "--from", "vault"}}
+	assert.True(t, string(data) == incremental.succeeds("get", "/vg:root/data", "-"))
 	p.B.Stop()
 	assert.Empty(t, filesIn(t, p.B.Scratch, "*"))
 }

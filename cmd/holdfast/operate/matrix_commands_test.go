@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/disk/repository"
 )
 
 // matrixCommand is a column of the matrix.
@@ -211,6 +212,7 @@ var matrixCommands = []*matrixCommand{
 
 	// These take away the source of the revert or restore that is under way, which has opened it already.
 	{name: "set_destination", request: `"setDestination": {"name": "nas"}`, harmless: true},
+	{name: "add_backup_key", request: `"addBackupKey": {"key": "` + repository.NewKey().Secret() + `"}`, harmless: true},
 	{
 		name: "delete_snapshot", request: `"deleteSnapshot": {"vm": "db", "snapshot": "good"}, "confirm": "db"`, harmless: true,
 		effect: ofDB(func(db *v1.VM) bool { return !listsSnapshot(db, "good") }),

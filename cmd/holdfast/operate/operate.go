@@ -90,6 +90,7 @@ func Commands(t Terminal) []*cobra.Command {
 	all = append(all, importCommand(t), readExportCommand(), createCommand(t), discCommand(t), isoCommand(t), rebootCommand(t), deleteCommand(t))
 	all = append(all, policiesCommand(t), apartCommand(t), applyCommand(t), placeCommand(t))
 	all = append(all, backupCommand(t), restoreCommand(t), backupsCommand(t), destinationCommand(t), snapshotCommand(t), cloneCommand(t))
+	all = append(all, backupKeyCommand(t), exportBackupCommand(t))
 	all = append(all, configCommand(t), addressCommand(t), scrubCommand(t), filesCommand(t))
 	all = append(all, upgradeCommand(t), updateCommand(t), hostCommand(t), drillCommand(t), powerDownCommand(t))
 	all = append(all, operationsCommand(t), cancelCommand(t), doctorCommand(t), supportCommand(t))

@@ -39,6 +39,7 @@ const (
 	DocumentBackups          = 13
 	DocumentSnapshots        = 14
 	DocumentClock            = 15
+	DocumentBackupChecks     = 17
 	DocumentSnapshotSchedule = 20
 
 	// Of the pool.
@@ -61,6 +62,8 @@ const (
 	DocumentRollout          = 18
 	DocumentShares           = 19
 	DocumentGrantOrigins     = 20
+	DocumentIncremental      = 21
+	DocumentRecoveryKeys     = 22
 )
 
 // MemberDocument says where a member is reached, and what it runs guests with.

@@ -127,6 +127,7 @@ var (
 var (
 	BackupFailing     = define("BACKUP_FAILING", "The scheduled backup of {vm} cannot be stored.")
 	BackupOverdue     = define("BACKUP_OVERDUE", "The scheduled backup of {vm} is overdue.")
+	BackupDamaged     = define("BACKUP_DAMAGED", "A backup of {vm} is missing or damaged.")
 	BackupNotPruned   = define("BACKUP_NOT_PRUNED", "Old backups of {vm} are not deleted.")
 	BackupUnscheduled = define("BACKUP_UNSCHEDULED", "{vm} has lost its backup schedule, or has one without a destination.").
 				resolvedBy("set {vm} backup-to=NAME")

@@ -3,6 +3,9 @@ package status
 import (
 	"cmp"
 	"fmt"
+	"maps"
+	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -35,6 +38,41 @@ func (w *view) addBackups(v *v1.VM, c *pool.Config) {
 		each = append(each, w.describeStanding(r, single, now))
 	}
 	v.Backups = sumUp(each)
+}
+
+// addDamage adds what the checks of a VM's stored backups have found.
+func (w *view) addDamage(v *v1.VM, c *pool.Config) {
+	checks, scheduled := backup.ReadChecks(w.node, c.VM), w.cfg.Placement.Policies().Schedule(w.node.DefinedName(c.VM)).Destinations()
+	for _, to := range slices.Sorted(maps.Keys(checks.In)) {
+		check := checks.In[to]
+		if damage := check.Damage(slices.Contains(scheduled, to)); damage != "" {
+			v.Backups = cmp.Or(v.Backups, &v1.Backups{})
+			v.Backups.Damage = append(v.Backups.Damage, to+": "+damage)
+		}
+		for _, b := range append(api.EachDestination(v.Backups), v.Backups) {
+			if b.GetLast().GetTo() == to && (check.Missing || check.DamagedCount > 0) {
+				b.Last.Verified = false
+			}
+		}
+	}
+}
+
+// damageToDo returns the items for a VM's backups that cannot be restored, or checked.
+func (w *view) damageToDo(v *v1.VM) (items []todo.Item) {
+	for _, damage := range v.Backups.GetDamage() {
+		to, what, _ := strings.Cut(damage, ": ")
+		text := fmt.Sprintf("backups of %s in %s cannot be restored: %s. Check the destination. Its next backup stores again what %s still has.",
+			v.Name, to, what, v.Name)
+		items = append(items, todo.BackupDamaged.Item(v.Name, "", text))
+	}
+	checks := backup.ReadChecks(w.node, w.node.FindVM(v.Name)).In
+	for _, to := range slices.Sorted(maps.Keys(checks)) {
+		if why := checks[to].Neglect(to, time.Now()); why != "" {
+			text := fmt.Sprintf("the pieces of the backups of %s are not checked or not deleted in %s.", v.Name, why)
+			items = append(items, todo.BackupNotPruned.Item(v.Name, "", text))
+		}
+	}
+	return items
 }
 
 // describeStanding is for a schedule with one destination, or none.
@@ -101,6 +139,7 @@ func (w *view) lacksDestination(vm model.VMID, r backup.Record) bool {
 // backupsToDo returns the items for backups that are not made, or not deleted.
 func (w *view) backupsToDo(vms []*v1.VM) (items []todo.Item) {
 	for _, v := range vms {
+		items = append(items, w.damageToDo(v)...)
 		b := v.Backups
 		if b == nil {
 			continue

@@ -89,6 +89,7 @@ func (w *view) describeVM(i int) *v1.VM {
 	w.addCheckpointMethod(v, c)
 	w.addStartOrder(v, c.VM)
 	w.addBackups(v, c)
+	w.addDamage(v, c)
 	w.addSnapshotSchedule(v, c)
 	w.addCopies(v, c)
 	v.Addresses, v.Migration = w.addresses(c.VM), w.Migration(c)

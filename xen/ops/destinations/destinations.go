@@ -13,6 +13,7 @@ import (
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/core/node"
+	"holdfast/xen/disk/repository"
 	"holdfast/xen/ops/machines"
 	"holdfast/xen/pool/backup"
 )
@@ -26,9 +27,14 @@ type Service struct {
 // New returns a Service.
 func New(n *node.Node, registry *backup.Registry) *Service { return &Service{n, registry} }
 
-// List returns the destinations, and the backups in those that are folders.
+// List returns the destinations, and the backups in those that are folders or buckets.
 func (s *Service) List(ctx context.Context, asked *connect.Request[v1.ListDestinationsRequest]) (*connect.Response[v1.ListDestinationsResponse], error) {
 	return api.Answer(s.list(ctx, asked.Msg.Vm))
+}
+
+// NewKey returns a recovery key for the caller to save.
+func (*Service) NewKey(context.Context, *connect.Request[v1.NewKeyRequest]) (*connect.Response[v1.NewKeyResponse], error) {
+	return connect.NewResponse(&v1.NewKeyResponse{File: repository.NewKey().File()}), nil
 }
 
 func (s *Service) list(ctx context.Context, vm string) (*v1.ListDestinationsResponse, error) {
@@ -42,7 +48,10 @@ func (s *Service) list(ctx context.Context, vm string) (*v1.ListDestinationsResp
 		return nil, err
 	}
 	var roots []string
-	folders := maps.Clone(defined.Folders)
+	folders := map[string]string{}
+	for _, name := range defined.Names() {
+		folders[name] = defined.Folders[name]
+	}
 	for _, report := range reports {
 		roots = append(roots, report.Roots...)
 		for _, c := range report.Destinations {
@@ -51,9 +60,15 @@ func (s *Service) list(ctx context.Context, vm string) (*v1.ListDestinationsResp
 	}
 	slices.Sort(roots)
 	list := &v1.ListDestinationsResponse{AllowedFolders: slices.Compact(roots)}
+	for _, key := range backup.ReadKeys(pool) {
+		list.Keys = append(list.Keys, key.Fingerprint())
+	}
 	for _, name := range slices.Sorted(maps.Keys(folders)) {
 		d := Merge(name, reports)
-		d.Folder, d.PoolWide = folders[name], defined.Folders[name] != ""
+		d.Folder, d.PoolWide = folders[name], defined.Place(name) != ""
+		if incremental, is := defined.Incremental[name]; is {
+			d.Incremental, d.Bucket, d.LockDays = true, incremental.Bucket, incremental.LockDays
+		}
 		d.Share = machines.ReadShares(pool)[name].Address
 		list.Destinations = append(list.Destinations, d)
 	}
@@ -72,7 +87,7 @@ func Merge(name string, reports []backup.Report) *v1.Destination {
 		for _, f := range c.Files {
 			f.Time = f.Time.UTC() // makes it comparable
 			if seen[f] == nil {
-				seen[f] = &v1.StoredBackup{Name: f.Name, Vm: f.VM, Time: timestamppb.New(f.Time), Bytes: uint64(f.Bytes)}
+				seen[f] = &v1.StoredBackup{Name: f.Name, Vm: f.VM, Time: timestamppb.New(f.Time), Bytes: uint64(f.Bytes), Incremental: f.Incremental}
 				d.Backups = append(d.Backups, seen[f])
 			}
 			seen[f].Hosts = append(seen[f].Hosts, report.Host)

@@ -12,6 +12,7 @@ import (
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/api/refusal"
 	"holdfast/xen/disk/archive"
+	"holdfast/xen/disk/repository"
 	"holdfast/xen/disk/view"
 	"holdfast/xen/ops/manage/backups"
 	"holdfast/xen/ops/manage/runner"
@@ -45,6 +46,27 @@ var passing = []string{
 
 // WriteBackup is backup.Config.Write.
 func (m *Manager) WriteBackup(ctx context.Context, vm string, to io.Writer, progress func(percent uint32)) (written archive.Manifest, err error) {
+	err = m.runBackup(ctx, vm, func(ctx context.Context, r runner.Request, p *runner.Plan) (err error) {
+		written, err = m.backups.WriteBackup(ctx, r, p, to, progress)
+		return err
+	})
+	return written, err
+}
+
+// CheckBackup is backup.Config.Ready.
+func (m *Manager) CheckBackup(ctx context.Context, vm string) error {
+	return m.runBackup(ctx, vm, func(context.Context, runner.Request, *runner.Plan) error { return nil })
+}
+
+// ReadImage is backup.Config.Read.
+func (m *Manager) ReadImage(ctx context.Context, vm string, use func(repository.Image)) error {
+	return m.runBackup(ctx, vm, func(ctx context.Context, r runner.Request, p *runner.Plan) error {
+		return m.backups.ReadImage(ctx, r, p, use)
+	})
+}
+
+// runBackup plans the backup of a VM to a destination, runs it, and explains its failure.
+func (m *Manager) runBackup(ctx context.Context, vm string, run func(context.Context, runner.Request, *runner.Plan) error) error {
 	r := runner.Request{DoRequest: &v1.DoRequest{Order: &v1.DoRequest_Backup{Backup: &v1.Backup{Vm: vm}}}, Principal: api.Principal{Role: api.Admin}}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // ends abortWhenLost
@@ -53,9 +75,9 @@ func (m *Manager) WriteBackup(ctx context.Context, vm string, to io.Writer, prog
 		err = m.backups.ConfirmExposed(ctx, p)
 	}
 	if err == nil {
-		written, err = m.backups.WriteBackup(ctx, r, p, to, progress)
+		err = run(ctx, r, p)
 	}
-	return written, explainToSchedule(ctx, err)
+	return explainToSchedule(ctx, err)
 }
 
 // TakeScheduledSnapshot is backup.Config.Snapshot.

@@ -125,6 +125,7 @@ var table = map[Command]row{
 	"take_snapshot":   {refuse: readsDisks.refuse | Snapshotting},
 	"delete_snapshot": never,
 	"set_destination": never,
+	"add_backup_key":  never,
 	"restore":         replacesDisks,
 	"restore_backup":  replacesDisks,
 	"revert_snapshot": replacesDisks,

@@ -19,12 +19,17 @@ type series struct {
 	root     string // see definition
 }
 
-// destination is a place for backups. Its methods block.
-type destination interface {
-	// begin starts to store a backup. The upload fails when ctx ends.
-	begin(ctx context.Context, s series) (upload, error)
+// pruner is a place for backups of either format.
+type pruner interface {
 	// prune deletes the backups that are no longer kept, now that there is one of the instant newest, which is in the pool's time zone.
 	prune(ctx context.Context, s series, newest time.Time) error
+}
+
+// destination is a place for tar files. Its methods block.
+type destination interface {
+	pruner
+	// begin starts to store a backup. The upload fails when ctx ends.
+	begin(ctx context.Context, s series) (upload, error)
 }
 
 // upload is a backup on its way to a destination.

@@ -7,6 +7,7 @@ import (
 	"os"
 
 	"holdfast/xen/disk/archive"
+	"holdfast/xen/disk/repository"
 )
 
 // Disks reads any part of the disks in a backup. A disk is given by its index in the manifest.
@@ -22,8 +23,11 @@ func (r *Registry) OpenDisks(ctx context.Context, destination, name string) (Dis
 	if err != nil {
 		return nil, err
 	}
-	if d.Folder == "" {
+	switch {
+	case d.place() == "":
 		return nil, fmt.Errorf("%s is a command, and not a folder", destination)
+	case d.isBucket() || repository.IsName(name):
+		return r.openIncrementalDisks(ctx, d, name)
 	}
 	return d.openTarDisks(ctx, name)
 }
@@ -32,6 +36,36 @@ func (r *Registry) OpenDisks(ctx context.Context, destination, name string) (Dis
 func Unverified(d Disks) bool {
 	_, isTar := d.(tarDisks)
 	return isTar
+}
+
+// incrementalDisks verifies each piece that it reads.
+type incrementalDisks struct {
+	*repository.Backup
+	ctx   context.Context // ends with Close
+	close func()
+}
+
+func (i incrementalDisks) ReadAt(disk int, b []byte, offset int64) error {
+	return i.Backup.ReadAt(i.ctx, disk, b, offset)
+}
+
+func (i incrementalDisks) Close() error {
+	i.close()
+	return nil
+}
+
+func (r *Registry) openIncrementalDisks(ctx context.Context, d definition, name string) (Disks, error) {
+	backups, closeStore, err := r.openRepository(d, bucketAttempts)
+	if err != nil {
+		return nil, err
+	}
+	b, err := backups.Open(ctx, name)
+	if err != nil {
+		closeStore()
+		return nil, err
+	}
+	ctx, cancel := context.WithCancel(r.node.Context())
+	return incrementalDisks{b, ctx, func() { cancel(); closeStore() }}, nil
 }
 
 type tarDisks struct {

@@ -1,6 +1,6 @@
 // Package backup stores the backups that schedules and operators ask for, and finds them again. It also follows the schedules for snapshots.
 //
-//	policies ──► due? ──► Config.Write ──► folder or command ──► evidence ──► Record in the log ──► delete old backups
+//	policies ──► due? ──► Config.Write ──► folder, bucket or command ──► evidence ──► Record in the log ──► delete old backups
 //
 // A schedule is a policy, and only names its destination. The [Registry] looks that up in the host's own configuration, and then among
 // the pool-wide folders, which have to be below a path that this configuration allows. So nobody but root decides where the daemon may
@@ -16,8 +16,10 @@
 //   - A command's copy is read back by the destination's verify script.
 //   - Without that script, one process has to read all of the backup, and the command must not print it. If that cannot be decided,
 //     the backup is recorded with a warning, and no older one is deleted.
+//   - An incremental backup's new pieces are read back from a folder, or verified by a bucket's server. The others are listed.
 //
-// Old backups are deleted only after that. An interruption can therefore cost one backup too many, but never one too few.
+// Old backups are deleted only after that. An interruption can therefore cost one backup too many, but never one too few. Stored
+// backups are checked again and again: see [Checks].
 //
 // The node's loop owns a Scheduler's state, and its methods are for the loop unless they say otherwise. The wiring calls New before it
 // starts the node, and runs Scheduler.Run in a goroutine.

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/xen/disk/archive"
+	"holdfast/xen/disk/repository"
 )
 
 // Nothing interrupts a system call on a share that hangs, so folders are read in goroutines that their callers can abandon.
@@ -22,12 +23,14 @@ import (
 // scanTimeout is how long a survey waits for a folder. It is below cluster.CallTimeout, so that the others are still reported.
 const scanTimeout = 4 * time.Second
 
-// File is a complete backup in a folder, whichever pool has made it. Its checksum has not been verified.
+// File is a complete backup in a folder or a bucket, whichever pool has made it. Its checksum has not been verified.
 type File struct {
 	Name  string    `json:"name"`
 	VM    string    `json:"vm"`
 	Time  time.Time `json:"time"`
 	Bytes int64     `json:"bytes"`
+	// Incremental says that it is no tar file. Bytes is then how much data its disks have.
+	Incremental bool `json:"incremental,omitempty"`
 
 	modified time.Time
 }
@@ -62,11 +65,20 @@ func (s *scanner) run(ctx context.Context, scan func(known map[string]File) (map
 	}
 }
 
-// scan returns the backups in a folder by name. It also returns them with an error that only keeps new ones from being stored.
+// scan returns the backups in a folder or a bucket by name. It also returns them with an error that only keeps new ones from being stored.
 func (r *Registry) scan(ctx context.Context, d definition, host string, mounts []Mount) (map[string]File, error) {
 	return r.visit(ctx, d, func(known map[string]File) (map[string]File, error) {
+		if d.isBucket() {
+			files := map[string]File{}
+			return files, r.listIncremental(ctx, d, files)
+		}
 		f := folder(d.Folder)
 		files, err := f.list(d.root, known)
+		if err == nil {
+			if failure := r.listIncremental(ctx, d, files); d.incremental != nil { // beside tar files, anything may be named holdfast
+				err = failure
+			}
+		}
 		if errors.Is(err, fs.ErrNotExist) {
 			switch obstacle := d.checkCreatable(host, mounts); {
 			case obstacle == nil:
@@ -90,9 +102,9 @@ func (r *Registry) scan(ctx context.Context, d definition, host string, mounts [
 
 // visit has the scanner of a folder run some work, and gives up if that hangs.
 func (r *Registry) visit(ctx context.Context, d definition, work func(known map[string]File) (map[string]File, error)) (map[string]File, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, scanTimeout, fmt.Errorf("%s did not respond within %v", d.Folder, scanTimeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, scanTimeout, fmt.Errorf("%s did not respond within %v", d.place(), scanTimeout))
 	defer cancel()
-	s, _ := r.scans.LoadOrStore(d.Folder, &scanner{turn: make(chan struct{}, 1)})
+	s, _ := r.scans.LoadOrStore(d.place(), &scanner{turn: make(chan struct{}, 1)})
 	return s.(*scanner).run(ctx, work)
 }
 
@@ -145,18 +157,24 @@ func openFile(dir *os.Root, name string) (*os.File, error) {
 	return dir.OpenFile(name, os.O_RDONLY|unix.O_NONBLOCK, 0) // it may be a FIFO
 }
 
-// Open begins to read a backup in a folder destination. The caller has to end ctx, which fails all reads and closes the file.
+// Open begins to read a backup in a folder or a bucket. The caller has to end ctx, which fails all reads and closes the file.
 func (r *Registry) Open(ctx context.Context, destination, name string) (*archive.Reader, error) {
 	d, err := r.find(destination)
 	if err != nil {
 		return nil, err
 	}
-	if d.Folder == "" {
+	if d.place() == "" {
 		return nil, fmt.Errorf("%s is a command, and not a folder", destination)
 	}
 	from, to := io.Pipe()
 	context.AfterFunc(ctx, func() { to.CloseWithError(context.Cause(ctx)) })
-	go func() { to.CloseWithError(d.copyFile(to, name)) }()
+	go func() {
+		if d.isBucket() || repository.IsName(name) {
+			to.CloseWithError(r.export(ctx, d, name, to))
+		} else {
+			to.CloseWithError(d.copyFile(to, name))
+		}
+	}()
 	return archive.NewReader(from)
 }
 

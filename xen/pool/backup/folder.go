@@ -27,7 +27,7 @@ const (
 // fileName sorts the backups of a VM by their age.
 func (s series) fileName(instant time.Time) string {
 	layout := "20060102T150405Z"
-	if strings.HasPrefix(s.id, manualPrefix) { // two of these can be made within a second
+	if s.isManual() { // two of these can be made within a second
 		layout = "20060102T150405.000Z"
 	}
 	return fmt.Sprintf("%s-%s-%s.tar", strings.ReplaceAll(s.vm, "/", "_"), instant.UTC().Format(layout), s.id)
@@ -156,34 +156,47 @@ func (u *fileUpload) close() {
 }
 
 func (f folder) prune(ctx context.Context, s series, newest time.Time) error {
-	dir, err := f.open(s.root)
+	names, instants, err := f.listSeries(ctx, s)
 	if err != nil {
 		return err
+	}
+	if !slices.ContainsFunc(instants, newest.Equal) {
+		return fmt.Errorf("%s cannot be read back from %s", s.fileName(newest), string(f))
+	}
+	return f.removeExpired(ctx, s, names, s.Expired(instants, newest))
+}
+
+// listSeries returns the files of a series, and their instants.
+func (f folder) listSeries(ctx context.Context, s series) (names []string, instants []time.Time, err error) {
+	dir, err := f.open(s.root)
+	if err != nil {
+		return nil, nil, err
 	}
 	defer dir.Close()
 	entries, err := fs.ReadDir(dir.FS(), ".")
-	if err != nil {
-		return err
-	}
-	var names []string
-	var instants []time.Time
 	for _, e := range entries {
 		if ctx.Err() != nil {
-			return context.Cause(ctx)
+			return nil, nil, context.Cause(ctx)
 		}
 		if instant, own := s.instantOf(dir, e); own {
 			names, instants = append(names, e.Name()), append(instants, instant)
 		}
 	}
-	if !slices.ContainsFunc(instants, newest.Equal) {
-		return fmt.Errorf("%s cannot be read back from %s", s.fileName(newest), string(f))
+	return names, instants, err
+}
+
+func (f folder) removeExpired(ctx context.Context, s series, names []string, expired []bool) error {
+	dir, err := f.open(s.root)
+	if err != nil {
+		return err
 	}
+	defer dir.Close()
 	var failures []error
-	for i, expired := range s.Expired(instants, newest) {
+	for i := range expired {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		if expired {
+		if expired[i] {
 			failures = append(failures, dir.Remove(names[i]))
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -50,7 +51,9 @@ type job struct {
 // result is what a destination has made of a backup.
 type result struct {
 	evidence
-	destination   destination // as it was when the backup began
+	destination   pruner // as it was when the backup began
+	place         string // see placeOf
+	incremental   bool
 	instant       time.Time
 	bytes         int64
 	lost          string // see Stored.Lost
@@ -127,11 +130,23 @@ func (s *Scheduler) store(j *job) (r result, err error) {
 	if err != nil {
 		return result{byDestination: true}, err
 	}
-	r.destination, j.root = destinationOf(d.Destination), d.root
+	j.root = d.root
+	store := s.storeFile
+	if d.incremental != nil {
+		store = s.storeIncremental
+	}
+	if r, err = store(j, d); err == nil {
+		r.place = placeOf(d)
+	}
+	return r, err
+}
+
+// storeFile is store for a tar file.
+func (s *Scheduler) storeFile(j *job, d definition) (r result, err error) {
+	destination := destinationOf(d.Destination)
+	r.destination = destination
 	checkMounted := func() (err error) {
-		if d.Folder != "" {
-			r.mount, err = d.checkMounted(j.host, j.mounts)
-		}
+		r.mount, err = d.checkMounted(j.host, j.mounts)
 		return err
 	}
 	to := &lazyUpload{begin: func() (upload, error) {
@@ -139,7 +154,7 @@ func (s *Scheduler) store(j *job) (r result, err error) {
 		if err := checkMounted(); err != nil {
 			return nil, err
 		}
-		return r.destination.begin(j.ctx, j.series)
+		return destination.begin(j.ctx, j.series)
 	}}
 	to.admit = func() error { return s.cfg.Destinations.checkReserve(d) }
 	defer to.close()
@@ -181,6 +196,7 @@ func (s *Scheduler) succeeded(j *job, stored result) {
 	if slices.Contains(schedule.Each(), j.Schedule) { // otherwise more may have to be kept now
 		s.prune(j, stored, notPruned)
 	}
+	s.beginChecks(j, stored)
 }
 
 // prune deletes the backups that a new one replaces. recorded is the present Standing.NotPruned.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"holdfast/engine/model"
@@ -22,6 +23,8 @@ func manualSeries(pool, vm, to string) series {
 	keepAll := policyfile.Schedule{To: to, Every: 24 * time.Hour, Keep: math.MaxInt16} // for a command that prunes by itself
 	return series{Schedule: keepAll, pool: pool, vm: vm, id: fmt.Sprintf("%s%x", manualPrefix, sum[:4])}
 }
+
+func (s series) isManual() bool { return strings.HasPrefix(s.id, manualPrefix) }
 
 // Busy reports whether this host is storing a backup in a destination.
 func (s *Scheduler) Busy(destination string) bool { return s.busy[destination] }
@@ -45,6 +48,9 @@ func (s *Scheduler) StoreNow(ctx context.Context, vm, to string, progress func(p
 		return s.store(j)
 	})
 	s.cfg.Metrics.Backup(vm, err == nil, stored.instant)
+	if err == nil {
+		s.beginChecks(j, stored)
+	}
 	if err == nil && stored.mount != (Mount{}) && !slices.Contains(j.mounts, stored.mount) {
 		s.recordMount(j, stored.mount)
 	}

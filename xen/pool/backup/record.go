@@ -63,6 +63,11 @@ type Stored struct {
 	Lost string `json:"lost,omitempty"`
 }
 
+func newID() string {
+	const idLength = 10 // 50 bits
+	return strings.ToLower(rand.Text()[:idLength])
+}
+
 func recordKey(vm model.VMID) model.DocumentKey {
 	return model.DocumentKey{VM: vm, Number: node.DocumentBackups}
 }
@@ -98,9 +103,8 @@ func (r Record) Following(s policyfile.Schedule, now time.Time) (_ Record, chang
 	if len(names) == 0 {
 		r.Standing, r.Further = Standing{Last: r.Last, Verified: r.Verified}, nil
 	} else {
-		const idLength = 10 // 50 bits
 		if r.ID == "" {
-			r.ID = strings.ToLower(rand.Text()[:idLength])
+			r.ID = newID()
 		}
 		standings := r.standingsOf(names, now)
 		r.Standing, r.Further = standings[0], standings[1:]

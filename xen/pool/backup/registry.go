@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"holdfast/engine/model"
+	"holdfast/xen/api"
 	"holdfast/xen/core/node"
 	"holdfast/xen/disk/space"
 	"holdfast/xen/member"
@@ -22,20 +23,7 @@ const HowToAdd = "To add one, choose Add destination under Backups in the consol
 
 var errUndefined = errors.New("neither the pool nor its " + node.ConfigFile + " defines that destination. " + HowToAdd)
 
-// PoolWide is the pool's document with the destinations that administrators have defined for all hosts.
-type PoolWide struct {
-	Folders map[string]string `json:"folders"` // by name
-}
-
-// PoolWideKey is the key of that document.
-var PoolWideKey = model.DocumentKey{Number: node.DocumentDestinations}
-
-// ReadPoolWide returns a copy of the document that the caller may change.
-func ReadPoolWide(n node.Documents) PoolWide {
-	defined := PoolWide{Folders: map[string]string{}}
-	n.Read(PoolWideKey, &defined)
-	return defined
-}
+var errReserved = errors.New("is reserved for VMs")
 
 // Registry knows what the names of destinations mean on this host, and what their folders hold. Its methods are not for the loop.
 type Registry struct {
@@ -60,6 +48,8 @@ func NewRegistry(n *node.Node, c *cluster.Cluster, ledger *space.Ledger, own mem
 type definition struct {
 	member.Destination
 	root string // the allowed path that a pool-wide folder has to stay in; empty: root has defined the destination
+	// incremental is nil for a destination of tar files.
+	incremental *Incremental
 }
 
 // resolve returns what a name means. It touches no file, so its error reveals nothing about a path that is not allowed.
@@ -67,20 +57,44 @@ func (r *Registry) resolve(name string, defined PoolWide) (definition, error) {
 	if d, found := r.own[name]; found {
 		return definition{Destination: d}, nil
 	}
-	path, found := defined.Folders[name]
-	if !found {
+	if defined.Place(name) == "" {
 		return definition{}, errUndefined
 	}
-	d := definition{Destination: member.Destination{Folder: filepath.Clean(path)}}
-	for _, root := range r.roots {
-		if root = filepath.Clean(root); (d.Folder == root || isBelow(d.Folder, root)) && len(root) > len(d.root) {
-			d.root = root
-		}
+	var d definition
+	if incremental, is := defined.Incremental[name]; is {
+		d.incremental = &incremental
 	}
-	if d.root == "" {
+	if d.isBucket() { // like a share, it takes the data of VMs to a server that root has not chosen
+		if d.root = r.rootOf(api.SharesFolder); d.root == "" {
+			return definition{}, fmt.Errorf("buckets are not allowed. Add %s to backup-roots in %s, and restart the daemon", api.SharesFolder, node.ConfigFile)
+		}
+		return d, nil
+	}
+	d.Folder = filepath.Clean(defined.Folders[name])
+	if d.root = r.rootOf(d.Folder); d.root == "" {
 		return definition{}, fmt.Errorf("%s is not allowed. Add it to backup-roots in %s, and restart the daemon", d.Folder, node.ConfigFile)
 	}
 	return d, nil
+}
+
+// rootOf returns the longest allowed path that has a clean one, or "".
+func (r *Registry) rootOf(path string) (longest string) {
+	for _, root := range r.roots {
+		if root = filepath.Clean(root); (path == root || isBelow(path, root)) && len(root) > len(longest) {
+			longest = root
+		}
+	}
+	return longest
+}
+
+func (d definition) isBucket() bool { return d.incremental != nil && d.incremental.Bucket != "" }
+
+// place returns the folder or the bucket, and "" for a command.
+func (d definition) place() string {
+	if d.isBucket() {
+		return d.incremental.Bucket
+	}
+	return d.Folder
 }
 
 // find is resolve with the pool's present definitions.
@@ -94,7 +108,7 @@ func (r *Registry) find(name string) (definition, error) {
 
 // names returns those of all destinations, sorted.
 func (r *Registry) names(defined PoolWide) []string {
-	names := slices.AppendSeq(slices.Collect(maps.Keys(r.own)), maps.Keys(defined.Folders))
+	names := slices.AppendSeq(slices.Collect(maps.Keys(r.own)), slices.Values(defined.Names()))
 	slices.Sort(names)
 	return slices.Compact(names)
 }
@@ -112,8 +126,11 @@ func (r *Registry) answerNames(context.Context, model.NodeID, *struct{}) (*[]str
 	})), nil
 }
 
-// checkMounted is that of the folder, and also keeps a pool-wide one off the system disk.
+// checkMounted is that of the folder, and also keeps a pool-wide one off the system disk. A command or a bucket has no mount.
 func (d definition) checkMounted(host string, known []Mount) (Mount, error) {
+	if d.Folder == "" {
+		return Mount{}, nil
+	}
 	mount, err := folder(d.Folder).checkMounted(host, known)
 	if err != nil || d.root == "" || mount.Point != "/" {
 		return mount, err
@@ -133,5 +150,5 @@ func (r *Registry) checkReserve(d definition) error {
 	if room, err := r.space.Room(d.Folder); err != nil || room >= writeBehind {
 		return err
 	}
-	return fmt.Errorf("the free space in %s is reserved for VMs", d.Folder)
+	return fmt.Errorf("the free space in %s %w", d.Folder, errReserved)
 }

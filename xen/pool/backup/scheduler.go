@@ -13,6 +13,7 @@ import (
 	"holdfast/xen/core/metrics"
 	"holdfast/xen/core/node"
 	"holdfast/xen/disk/archive"
+	"holdfast/xen/disk/repository"
 	"holdfast/xen/pool/cluster"
 	"holdfast/xen/pool/operations"
 	"holdfast/xen/pool/placement"
@@ -51,6 +52,10 @@ type Config struct {
 	Destinations *Registry
 	// Write writes a backup of a VM on this host, and returns its manifest. It is called outside the loop.
 	Write func(ctx context.Context, vm string, to io.Writer, progress func(percent uint32)) (archive.Manifest, error)
+	// Ready returns the error with which Read would fail at once. Read calls use with an image for an incremental backup, and returns
+	// only the errors of that image. Both are called outside the loop.
+	Ready func(ctx context.Context, vm string) error
+	Read  func(ctx context.Context, vm string, use func(repository.Image)) error
 	// Snapshot is like Write, for a scheduled snapshot. Snapshots deletes the old ones.
 	Snapshot  func(ctx context.Context, vm string, progress func(percent uint32)) (snapshots.Entry, error)
 	Snapshots *snapshots.Keeper
@@ -64,6 +69,8 @@ type Scheduler struct {
 	node   *node.Node
 	states map[stateKey]*state
 	busy   map[string]bool // the destinations in use
+
+	checkers map[string]checker // by destination
 }
 
 type stateKey struct {
@@ -90,7 +97,7 @@ func (v *state) outdatedBy(schedule policyfile.Schedule) bool {
 
 // New returns a Scheduler.
 func New(cfg Config) *Scheduler {
-	return &Scheduler{cfg: cfg, node: cfg.Node, states: map[stateKey]*state{}, busy: map[string]bool{}}
+	return &Scheduler{cfg: cfg, node: cfg.Node, states: map[stateKey]*state{}, busy: map[string]bool{}, checkers: map[string]checker{}}
 }
 
 // Destinations asks a host for the names of its destinations. It is not for the loop.
@@ -151,6 +158,7 @@ func (s *Scheduler) check() (commands []model.Command) {
 		}
 	}
 	s.begin(due, now)
+	s.startChecks()
 	return commands
 }
 

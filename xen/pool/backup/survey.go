@@ -111,7 +111,7 @@ func (r *Registry) contents(ctx context.Context, name string, q *Query, host str
 	d, err := r.resolve(name, q.Defined)
 	c := Contents{Name: name, Folder: d.Folder, Own: err == nil && d.root == ""}
 	var files map[string]File
-	if d.Folder != "" {
+	if d.place() != "" {
 		files, err = r.scan(ctx, d, host, mounts)
 	}
 	if err != nil {

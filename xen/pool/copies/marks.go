@@ -73,7 +73,6 @@ func (k *Keeper) beginOtherMark(ctx context.Context, vm model.VMID, disks *volum
 	if err != nil || m.vm.InSync.Len() < 2 || !m.vm.InSync.Has(k.node.Self()) {
 		return nil, err
 	}
-	disks.TrimIntent() // or the extents that only linger in the write intent would count as changed
 	if m.tracker, err = disks.TrackIntent(ctx); err != nil {
 		return nil, err
 	}

@@ -31,6 +31,8 @@ var poolSettings = []struct {
 	{node.DocumentPolicies, "vms", "the policies of "},
 	{node.DocumentPolicies, "apart", "the rules that keep VMs apart"},
 	{node.DocumentDestinations, "folders", "the destination "},
+	{node.DocumentIncremental, "", "the destination "},
+	{node.DocumentRecoveryKeys, "", "the recovery keys"},
 	{node.DocumentShares, "", "the share of the destination "},
 	{node.DocumentMutes, "mutes", "the mutes of alerts"},
 }

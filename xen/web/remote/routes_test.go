@@ -66,7 +66,8 @@ var routes = map[string]string{
 	"/holdfast.v1.Passwords/ConfirmTOTP": viewers,
 	"/holdfast.v1.Passwords/RemoveTOTP":  viewers,
 
-	"/holdfast.v1.Destinations/List": viewers,
+	"/holdfast.v1.Destinations/List":   viewers,
+	"/holdfast.v1.Destinations/NewKey": admins,
 
 	"/holdfast.v1.Files/List": admins,
 	"/v1/file":                admins,
@@ -145,6 +146,7 @@ var commands = []struct{ field, body, want string }{
 	{"store_backup", `{"vm": "db", "destination": "nas"}`, operators},
 	{"restore_backup", `{"vm": "db", "destination": "nas", "backup": "db.tar"}`, adminCommand},
 	{"set_destination", `{"name": "nas", "folder": "/mnt/nas"}`, adminCommand},
+	{"add_backup_key", `{"key": "x"}`, adminCommand},
 	{"backup", `{"vm": "db"}`, dangerous},
 	{"restore", `{"vm": "off"}`, dangerous},
 	{"set", `{"name": "db", "policy": {"group": "ward"}}`, operators},

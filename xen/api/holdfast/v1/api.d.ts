@@ -126,6 +126,12 @@ declare namespace API {
   interface ListDestinationsResponse {
     destinations: Destination[];
     allowedFolders: string[];
+    keys: string[];
+  }
+  interface NewKeyRequest {
+  }
+  interface NewKeyResponse {
+    file: string;
   }
   interface Destination {
     name: string;
@@ -135,6 +141,9 @@ declare namespace API {
     errors: Record<string, string>;
     share: string;
     unavailable: boolean;
+    incremental: boolean;
+    bucket: string;
+    lockDays: number;
   }
   interface StoredBackup {
     name: string;
@@ -142,6 +151,7 @@ declare namespace API {
     time?: string;
     bytes: string;
     hosts: string[];
+    incremental: boolean;
   }
   interface DoctorRequest {
   }
@@ -722,6 +732,7 @@ declare namespace API {
     storeBackup?: StoreBackup;
     restoreBackup?: RestoreBackup;
     setDestination?: SetDestination;
+    addBackupKey?: AddBackupKey;
     takeSnapshot?: TakeSnapshot;
     deleteSnapshot?: DeleteSnapshot;
     revertSnapshot?: RevertSnapshot;
@@ -910,6 +921,7 @@ declare namespace API {
     overdue: boolean;
     failure: string;
     verified?: string;
+    damage: string[];
     keepDaily: number;
     keepWeekly: number;
     keepMonthly: number;
@@ -1152,6 +1164,12 @@ declare namespace API {
     user: string;
     password: string;
     createFolder: boolean;
+    format: string;
+    lockDays?: number;
+  }
+  interface AddBackupKey {
+    key: string;
+    replace: boolean;
   }
   interface Share {
     address: string;
@@ -1331,6 +1349,7 @@ declare namespace API {
     "Alerts/Test": [AlertTestRequest, AlertTestResponse];
     "Alerts/Status": [AlertStatusRequest, AlertStatusResponse];
     "Destinations/List": [ListDestinationsRequest, ListDestinationsResponse];
+    "Destinations/NewKey": [NewKeyRequest, NewKeyResponse];
     "Diagnostics/Doctor": [DoctorRequest, DoctorResponse];
     "Diagnostics/Support": [SupportRequest, SupportResponse];
     "Bundles/Collect": [SupportBundleRequest, SupportBundleResponse];

@@ -70,6 +70,7 @@ type ListDestinationsResponse struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Destinations   []*Destination         `protobuf:"bytes,1,rep,name=destinations,proto3" json:"destinations,omitempty"`                           // by name
 	AllowedFolders []string               `protobuf:"bytes,2,rep,name=allowed_folders,json=allowedFolders,proto3" json:"allowed_folders,omitempty"` // SetDestination accepts these, and folders below them
+	Keys           []string               `protobuf:"bytes,3,rep,name=keys,proto3" json:"keys,omitempty"`                                           // the fingerprints of the recovery keys; the first one encrypts
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -118,23 +119,113 @@ func (x *ListDestinationsResponse) GetAllowedFolders() []string {
 	return nil
 }
 
+func (x *ListDestinationsResponse) GetKeys() []string {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+type NewKeyRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NewKeyRequest) Reset() {
+	*x = NewKeyRequest{}
+	mi := &file_holdfast_v1_destinations_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NewKeyRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NewKeyRequest) ProtoMessage() {}
+
+func (x *NewKeyRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_destinations_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NewKeyRequest.ProtoReflect.Descriptor instead.
+func (*NewKeyRequest) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_destinations_proto_rawDescGZIP(), []int{2}
+}
+
+type NewKeyResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	File          string                 `protobuf:"bytes,1,opt,name=file,proto3" json:"file,omitempty"` // the text to save
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NewKeyResponse) Reset() {
+	*x = NewKeyResponse{}
+	mi := &file_holdfast_v1_destinations_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NewKeyResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NewKeyResponse) ProtoMessage() {}
+
+func (x *NewKeyResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_destinations_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NewKeyResponse.ProtoReflect.Descriptor instead.
+func (*NewKeyResponse) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_destinations_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *NewKeyResponse) GetFile() string {
+	if x != nil {
+		return x.File
+	}
+	return ""
+}
+
 // Destination is a place for backups.
 type Destination struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Folder        string                 `protobuf:"bytes,2,opt,name=folder,proto3" json:"folder,omitempty"`                                                                           // empty: it is a command, whose backups cannot be listed
+	Folder        string                 `protobuf:"bytes,2,opt,name=folder,proto3" json:"folder,omitempty"`                                                                           // empty: it is a bucket, or a command, whose backups cannot be listed
 	PoolWide      bool                   `protobuf:"varint,3,opt,name=pool_wide,json=poolWide,proto3" json:"pool_wide,omitempty"`                                                      // it comes from SetDestination, and not from holdfast.toml
 	Backups       []*StoredBackup        `protobuf:"bytes,4,rep,name=backups,proto3" json:"backups,omitempty"`                                                                         // newest first
 	Errors        map[string]string      `protobuf:"bytes,5,rep,name=errors,proto3" json:"errors,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // why a host cannot use it, or could not be asked, by host
 	Share         string                 `protobuf:"bytes,6,opt,name=share,proto3" json:"share,omitempty"`                                                                             // the address of the share that the pool mounts at folder, if it does
 	Unavailable   bool                   `protobuf:"varint,7,opt,name=unavailable,proto3" json:"unavailable,omitempty"`                                                                // errors has every host, so an empty list does not mean that it has no backups
+	Incremental   bool                   `protobuf:"varint,8,opt,name=incremental,proto3" json:"incremental,omitempty"`                                                                // new backups are incremental and encrypted
+	Bucket        string                 `protobuf:"bytes,9,opt,name=bucket,proto3" json:"bucket,omitempty"`                                                                           // its address, in place of a folder
+	LockDays      uint32                 `protobuf:"varint,10,opt,name=lock_days,json=lockDays,proto3" json:"lock_days,omitempty"`                                                     // as in SetDestination
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Destination) Reset() {
 	*x = Destination{}
-	mi := &file_holdfast_v1_destinations_proto_msgTypes[2]
+	mi := &file_holdfast_v1_destinations_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -146,7 +237,7 @@ func (x *Destination) String() string {
 func (*Destination) ProtoMessage() {}
 
 func (x *Destination) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_destinations_proto_msgTypes[2]
+	mi := &file_holdfast_v1_destinations_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -159,7 +250,7 @@ func (x *Destination) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Destination.ProtoReflect.Descriptor instead.
 func (*Destination) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_destinations_proto_rawDescGZIP(), []int{2}
+	return file_holdfast_v1_destinations_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Destination) GetName() string {
@@ -211,21 +302,43 @@ func (x *Destination) GetUnavailable() bool {
 	return false
 }
 
-// StoredBackup is a file in a folder destination.
+func (x *Destination) GetIncremental() bool {
+	if x != nil {
+		return x.Incremental
+	}
+	return false
+}
+
+func (x *Destination) GetBucket() string {
+	if x != nil {
+		return x.Bucket
+	}
+	return ""
+}
+
+func (x *Destination) GetLockDays() uint32 {
+	if x != nil {
+		return x.LockDays
+	}
+	return 0
+}
+
+// StoredBackup is a backup in a folder or a bucket.
 type StoredBackup struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // unique in its destination
 	Vm            string                 `protobuf:"bytes,2,opt,name=vm,proto3" json:"vm,omitempty"`     // the pool need not have it any more
 	Time          *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=time,proto3" json:"time,omitempty"` // its instant
 	Bytes         uint64                 `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	Hosts         []string               `protobuf:"bytes,5,rep,name=hosts,proto3" json:"hosts,omitempty"` // those that see the file
+	Hosts         []string               `protobuf:"bytes,5,rep,name=hosts,proto3" json:"hosts,omitempty"`              // those that see the file
+	Incremental   bool                   `protobuf:"varint,6,opt,name=incremental,proto3" json:"incremental,omitempty"` // it is no tar file, and bytes is how much data its disks have
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StoredBackup) Reset() {
 	*x = StoredBackup{}
-	mi := &file_holdfast_v1_destinations_proto_msgTypes[3]
+	mi := &file_holdfast_v1_destinations_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -237,7 +350,7 @@ func (x *StoredBackup) String() string {
 func (*StoredBackup) ProtoMessage() {}
 
 func (x *StoredBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_destinations_proto_msgTypes[3]
+	mi := &file_holdfast_v1_destinations_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -250,7 +363,7 @@ func (x *StoredBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredBackup.ProtoReflect.Descriptor instead.
 func (*StoredBackup) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_destinations_proto_rawDescGZIP(), []int{3}
+	return file_holdfast_v1_destinations_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *StoredBackup) GetName() string {
@@ -288,16 +401,27 @@ func (x *StoredBackup) GetHosts() []string {
 	return nil
 }
 
+func (x *StoredBackup) GetIncremental() bool {
+	if x != nil {
+		return x.Incremental
+	}
+	return false
+}
+
 var File_holdfast_v1_destinations_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_destinations_proto_rawDesc = "" +
 	"\n" +
 	"\x1eholdfast/v1/destinations.proto\x12\vholdfast.v1\x1a\x1fgoogle/protobuf/timestamp.proto\")\n" +
 	"\x17ListDestinationsRequest\x12\x0e\n" +
-	"\x02vm\x18\x01 \x01(\tR\x02vm\"\x81\x01\n" +
+	"\x02vm\x18\x01 \x01(\tR\x02vm\"\x95\x01\n" +
 	"\x18ListDestinationsResponse\x12<\n" +
 	"\fdestinations\x18\x01 \x03(\v2\x18.holdfast.v1.DestinationR\fdestinations\x12'\n" +
-	"\x0fallowed_folders\x18\x02 \x03(\tR\x0eallowedFolders\"\xbc\x02\n" +
+	"\x0fallowed_folders\x18\x02 \x03(\tR\x0eallowedFolders\x12\x12\n" +
+	"\x04keys\x18\x03 \x03(\tR\x04keys\"\x0f\n" +
+	"\rNewKeyRequest\"$\n" +
+	"\x0eNewKeyResponse\x12\x12\n" +
+	"\x04file\x18\x01 \x01(\tR\x04file\"\x93\x03\n" +
 	"\vDestination\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06folder\x18\x02 \x01(\tR\x06folder\x12\x1b\n" +
@@ -305,18 +429,24 @@ const file_holdfast_v1_destinations_proto_rawDesc = "" +
 	"\abackups\x18\x04 \x03(\v2\x19.holdfast.v1.StoredBackupR\abackups\x12<\n" +
 	"\x06errors\x18\x05 \x03(\v2$.holdfast.v1.Destination.ErrorsEntryR\x06errors\x12\x14\n" +
 	"\x05share\x18\x06 \x01(\tR\x05share\x12 \n" +
-	"\vunavailable\x18\a \x01(\bR\vunavailable\x1a9\n" +
+	"\vunavailable\x18\a \x01(\bR\vunavailable\x12 \n" +
+	"\vincremental\x18\b \x01(\bR\vincremental\x12\x16\n" +
+	"\x06bucket\x18\t \x01(\tR\x06bucket\x12\x1b\n" +
+	"\tlock_days\x18\n" +
+	" \x01(\rR\blockDays\x1a9\n" +
 	"\vErrorsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8e\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb0\x01\n" +
 	"\fStoredBackup\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02vm\x18\x02 \x01(\tR\x02vm\x12.\n" +
 	"\x04time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x14\n" +
 	"\x05bytes\x18\x04 \x01(\x04R\x05bytes\x12\x14\n" +
-	"\x05hosts\x18\x05 \x03(\tR\x05hosts2c\n" +
+	"\x05hosts\x18\x05 \x03(\tR\x05hosts\x12 \n" +
+	"\vincremental\x18\x06 \x01(\bR\vincremental2\xa6\x01\n" +
 	"\fDestinations\x12S\n" +
-	"\x04List\x12$.holdfast.v1.ListDestinationsRequest\x1a%.holdfast.v1.ListDestinationsResponseB)Z'holdfast/xen/api/holdfast/v1;holdfastv1b\x06proto3"
+	"\x04List\x12$.holdfast.v1.ListDestinationsRequest\x1a%.holdfast.v1.ListDestinationsResponse\x12A\n" +
+	"\x06NewKey\x12\x1a.holdfast.v1.NewKeyRequest\x1a\x1b.holdfast.v1.NewKeyResponseB)Z'holdfast/xen/api/holdfast/v1;holdfastv1b\x06proto3"
 
 var (
 	file_holdfast_v1_destinations_proto_rawDescOnce sync.Once
@@ -330,24 +460,28 @@ func file_holdfast_v1_destinations_proto_rawDescGZIP() []byte {
 	return file_holdfast_v1_destinations_proto_rawDescData
 }
 
-var file_holdfast_v1_destinations_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_holdfast_v1_destinations_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_holdfast_v1_destinations_proto_goTypes = []any{
 	(*ListDestinationsRequest)(nil),  // 0: holdfast.v1.ListDestinationsRequest
 	(*ListDestinationsResponse)(nil), // 1: holdfast.v1.ListDestinationsResponse
-	(*Destination)(nil),              // 2: holdfast.v1.Destination
-	(*StoredBackup)(nil),             // 3: holdfast.v1.StoredBackup
-	nil,                              // 4: holdfast.v1.Destination.ErrorsEntry
-	(*timestamppb.Timestamp)(nil),    // 5: google.protobuf.Timestamp
+	(*NewKeyRequest)(nil),            // 2: holdfast.v1.NewKeyRequest
+	(*NewKeyResponse)(nil),           // 3: holdfast.v1.NewKeyResponse
+	(*Destination)(nil),              // 4: holdfast.v1.Destination
+	(*StoredBackup)(nil),             // 5: holdfast.v1.StoredBackup
+	nil,                              // 6: holdfast.v1.Destination.ErrorsEntry
+	(*timestamppb.Timestamp)(nil),    // 7: google.protobuf.Timestamp
 }
 var file_holdfast_v1_destinations_proto_depIdxs = []int32{
-	2, // 0: holdfast.v1.ListDestinationsResponse.destinations:type_name -> holdfast.v1.Destination
-	3, // 1: holdfast.v1.Destination.backups:type_name -> holdfast.v1.StoredBackup
-	4, // 2: holdfast.v1.Destination.errors:type_name -> holdfast.v1.Destination.ErrorsEntry
-	5, // 3: holdfast.v1.StoredBackup.time:type_name -> google.protobuf.Timestamp
+	4, // 0: holdfast.v1.ListDestinationsResponse.destinations:type_name -> holdfast.v1.Destination
+	5, // 1: holdfast.v1.Destination.backups:type_name -> holdfast.v1.StoredBackup
+	6, // 2: holdfast.v1.Destination.errors:type_name -> holdfast.v1.Destination.ErrorsEntry
+	7, // 3: holdfast.v1.StoredBackup.time:type_name -> google.protobuf.Timestamp
 	0, // 4: holdfast.v1.Destinations.List:input_type -> holdfast.v1.ListDestinationsRequest
-	1, // 5: holdfast.v1.Destinations.List:output_type -> holdfast.v1.ListDestinationsResponse
-	5, // [5:6] is the sub-list for method output_type
-	4, // [4:5] is the sub-list for method input_type
+	2, // 5: holdfast.v1.Destinations.NewKey:input_type -> holdfast.v1.NewKeyRequest
+	1, // 6: holdfast.v1.Destinations.List:output_type -> holdfast.v1.ListDestinationsResponse
+	3, // 7: holdfast.v1.Destinations.NewKey:output_type -> holdfast.v1.NewKeyResponse
+	6, // [6:8] is the sub-list for method output_type
+	4, // [4:6] is the sub-list for method input_type
 	4, // [4:4] is the sub-list for extension type_name
 	4, // [4:4] is the sub-list for extension extendee
 	0, // [0:4] is the sub-list for field type_name
@@ -364,7 +498,7 @@ func file_holdfast_v1_destinations_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_destinations_proto_rawDesc), len(file_holdfast_v1_destinations_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -694,7 +694,7 @@ func (x Rollout_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Rollout_State.Descriptor instead.
 func (Rollout_State) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{85, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{86, 0}
 }
 
 type HaltRequest struct {
@@ -3158,6 +3158,7 @@ type DoRequest struct {
 	//	*DoRequest_StoreBackup
 	//	*DoRequest_RestoreBackup
 	//	*DoRequest_SetDestination
+	//	*DoRequest_AddBackupKey
 	//	*DoRequest_TakeSnapshot
 	//	*DoRequest_DeleteSnapshot
 	//	*DoRequest_RevertSnapshot
@@ -3536,6 +3537,15 @@ func (x *DoRequest) GetSetDestination() *SetDestination {
 	if x != nil {
 		if x, ok := x.Order.(*DoRequest_SetDestination); ok {
 			return x.SetDestination
+		}
+	}
+	return nil
+}
+
+func (x *DoRequest) GetAddBackupKey() *AddBackupKey {
+	if x != nil {
+		if x, ok := x.Order.(*DoRequest_AddBackupKey); ok {
+			return x.AddBackupKey
 		}
 	}
 	return nil
@@ -3952,6 +3962,10 @@ type DoRequest_SetDestination struct {
 	SetDestination *SetDestination `protobuf:"bytes,182,opt,name=set_destination,json=setDestination,proto3,oneof"`
 }
 
+type DoRequest_AddBackupKey struct {
+	AddBackupKey *AddBackupKey `protobuf:"bytes,281,opt,name=add_backup_key,json=addBackupKey,proto3,oneof"`
+}
+
 type DoRequest_TakeSnapshot struct {
 	TakeSnapshot *TakeSnapshot `protobuf:"bytes,183,opt,name=take_snapshot,json=takeSnapshot,proto3,oneof"`
 }
@@ -4150,6 +4164,8 @@ func (*DoRequest_StoreBackup) isDoRequest_Order() {}
 func (*DoRequest_RestoreBackup) isDoRequest_Order() {}
 
 func (*DoRequest_SetDestination) isDoRequest_Order() {}
+
+func (*DoRequest_AddBackupKey) isDoRequest_Order() {}
 
 func (*DoRequest_TakeSnapshot) isDoRequest_Order() {}
 
@@ -5707,6 +5723,7 @@ type Backups struct {
 	Overdue      bool                   `protobuf:"varint,8,opt,name=overdue,proto3" json:"overdue,omitempty"`       // there has been no backup for one and a half intervals
 	Failure      string                 `protobuf:"bytes,9,opt,name=failure,proto3" json:"failure,omitempty"`        // the destination, the host, and why the last attempt failed there; empty: it did not
 	Verified     *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=verified,proto3" json:"verified,omitempty"`     // when one of its backups was last read back and checked; absent: never
+	Damage       []string               `protobuf:"bytes,290,rep,name=damage,proto3" json:"damage,omitempty"`        // for each destination with backups that cannot be restored: its name, and which those are
 	KeepDaily    uint32                 `protobuf:"varint,20,opt,name=keep_daily,json=keepDaily,proto3" json:"keep_daily,omitempty"`
 	KeepWeekly   uint32                 `protobuf:"varint,21,opt,name=keep_weekly,json=keepWeekly,proto3" json:"keep_weekly,omitempty"`
 	KeepMonthly  uint32                 `protobuf:"varint,22,opt,name=keep_monthly,json=keepMonthly,proto3" json:"keep_monthly,omitempty"`
@@ -5813,6 +5830,13 @@ func (x *Backups) GetFailure() string {
 func (x *Backups) GetVerified() *timestamppb.Timestamp {
 	if x != nil {
 		return x.Verified
+	}
+	return nil
+}
+
+func (x *Backups) GetDamage() []string {
+	if x != nil {
+		return x.Damage
 	}
 	return nil
 }
@@ -8342,11 +8366,14 @@ type SetDestination struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Below a path that root has allowed in holdfast.toml; empty: remove the destination. It may also be a share, as in Share.address,
-	// which every host then keeps mounted.
-	Folder        string `protobuf:"bytes,2,opt,name=folder,proto3" json:"folder,omitempty"`
-	User          string `protobuf:"bytes,240,opt,name=user,proto3" json:"user,omitempty"` // of an SMB share, as in Share
-	Password      string `protobuf:"bytes,241,opt,name=password,proto3" json:"password,omitempty"`
-	CreateFolder  bool   `protobuf:"varint,210,opt,name=create_folder,json=createFolder,proto3" json:"create_folder,omitempty"` // create it if only its last component is missing, on a mounted disk or share
+	// which every host then keeps mounted, or an S3 bucket: https://SERVER/BUCKET[/FOLDER].
+	Folder       string `protobuf:"bytes,2,opt,name=folder,proto3" json:"folder,omitempty"`
+	User         string `protobuf:"bytes,240,opt,name=user,proto3" json:"user,omitempty"` // of an SMB share, as in Share, or the access key of a bucket
+	Password     string `protobuf:"bytes,241,opt,name=password,proto3" json:"password,omitempty"`
+	CreateFolder bool   `protobuf:"varint,210,opt,name=create_folder,json=createFolder,proto3" json:"create_folder,omitempty"` // create it if only its last component is missing, on a mounted disk or share
+	// Of new backups: "incremental" or "tar". Empty: as before, and for a new destination incremental if the pool has a recovery key.
+	Format        string  `protobuf:"bytes,290,opt,name=format,proto3" json:"format,omitempty"`
+	LockDays      *uint32 `protobuf:"varint,291,opt,name=lock_days,json=lockDays,proto3,oneof" json:"lock_days,omitempty"` // for a bucket with Object Lock: for how long nobody can destroy a backup; not set: as before
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8416,6 +8443,73 @@ func (x *SetDestination) GetCreateFolder() bool {
 	return false
 }
 
+func (x *SetDestination) GetFormat() string {
+	if x != nil {
+		return x.Format
+	}
+	return ""
+}
+
+func (x *SetDestination) GetLockDays() uint32 {
+	if x != nil && x.LockDays != nil {
+		return *x.LockDays
+	}
+	return 0
+}
+
+// AddBackupKey gives the pool a recovery key for incremental backups. The first one encrypts them, and any other only opens them.
+type AddBackupKey struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`          // the text of its file
+	Replace       bool                   `protobuf:"varint,2,opt,name=replace,proto3" json:"replace,omitempty"` // it encrypts from now on. The pool keeps the earlier keys for their backups.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AddBackupKey) Reset() {
+	*x = AddBackupKey{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[83]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AddBackupKey) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AddBackupKey) ProtoMessage() {}
+
+func (x *AddBackupKey) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[83]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AddBackupKey.ProtoReflect.Descriptor instead.
+func (*AddBackupKey) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{83}
+}
+
+func (x *AddBackupKey) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *AddBackupKey) GetReplace() bool {
+	if x != nil {
+		return x.Replace
+	}
+	return false
+}
+
 // Share is a folder on a file server.
 type Share struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -8428,7 +8522,7 @@ type Share struct {
 
 func (x *Share) Reset() {
 	*x = Share{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[83]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8440,7 +8534,7 @@ func (x *Share) String() string {
 func (*Share) ProtoMessage() {}
 
 func (x *Share) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[83]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8453,7 +8547,7 @@ func (x *Share) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Share.ProtoReflect.Descriptor instead.
 func (*Share) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{83}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *Share) GetAddress() string {
@@ -8491,7 +8585,7 @@ type Update struct {
 
 func (x *Update) Reset() {
 	*x = Update{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[84]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8503,7 +8597,7 @@ func (x *Update) String() string {
 func (*Update) ProtoMessage() {}
 
 func (x *Update) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[84]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8516,7 +8610,7 @@ func (x *Update) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Update.ProtoReflect.Descriptor instead.
 func (*Update) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{84}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *Update) GetMembers() []string {
@@ -8566,7 +8660,7 @@ type Rollout struct {
 
 func (x *Rollout) Reset() {
 	*x = Rollout{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[85]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8578,7 +8672,7 @@ func (x *Rollout) String() string {
 func (*Rollout) ProtoMessage() {}
 
 func (x *Rollout) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[85]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8591,7 +8685,7 @@ func (x *Rollout) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rollout.ProtoReflect.Descriptor instead.
 func (*Rollout) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{85}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *Rollout) GetId() string {
@@ -8681,7 +8775,7 @@ type UseDisks struct {
 
 func (x *UseDisks) Reset() {
 	*x = UseDisks{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[86]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8693,7 +8787,7 @@ func (x *UseDisks) String() string {
 func (*UseDisks) ProtoMessage() {}
 
 func (x *UseDisks) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[86]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8706,7 +8800,7 @@ func (x *UseDisks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseDisks.ProtoReflect.Descriptor instead.
 func (*UseDisks) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{86}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *UseDisks) GetMember() string {
@@ -8763,7 +8857,7 @@ type AddBridge struct {
 
 func (x *AddBridge) Reset() {
 	*x = AddBridge{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[87]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8775,7 +8869,7 @@ func (x *AddBridge) String() string {
 func (*AddBridge) ProtoMessage() {}
 
 func (x *AddBridge) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[87]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8788,7 +8882,7 @@ func (x *AddBridge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddBridge.ProtoReflect.Descriptor instead.
 func (*AddBridge) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{87}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *AddBridge) GetMember() string {
@@ -8823,7 +8917,7 @@ type AddLink struct {
 
 func (x *AddLink) Reset() {
 	*x = AddLink{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[88]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8835,7 +8929,7 @@ func (x *AddLink) String() string {
 func (*AddLink) ProtoMessage() {}
 
 func (x *AddLink) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[88]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8848,7 +8942,7 @@ func (x *AddLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddLink.ProtoReflect.Descriptor instead.
 func (*AddLink) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{88}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *AddLink) GetLink() string {
@@ -8876,7 +8970,7 @@ type AddSSHKey struct {
 
 func (x *AddSSHKey) Reset() {
 	*x = AddSSHKey{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[89]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8888,7 +8982,7 @@ func (x *AddSSHKey) String() string {
 func (*AddSSHKey) ProtoMessage() {}
 
 func (x *AddSSHKey) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[89]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8901,7 +8995,7 @@ func (x *AddSSHKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddSSHKey.ProtoReflect.Descriptor instead.
 func (*AddSSHKey) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{89}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *AddSSHKey) GetMember() string {
@@ -8927,7 +9021,7 @@ type Policies_Settings struct {
 
 func (x *Policies_Settings) Reset() {
 	*x = Policies_Settings{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[96]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8939,7 +9033,7 @@ func (x *Policies_Settings) String() string {
 func (*Policies_Settings) ProtoMessage() {}
 
 func (x *Policies_Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[96]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8977,7 +9071,7 @@ type Drill_Interruption struct {
 
 func (x *Drill_Interruption) Reset() {
 	*x = Drill_Interruption{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[101]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8989,7 +9083,7 @@ func (x *Drill_Interruption) String() string {
 func (*Drill_Interruption) ProtoMessage() {}
 
 func (x *Drill_Interruption) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[101]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9053,7 +9147,7 @@ type Backups_Stored struct {
 
 func (x *Backups_Stored) Reset() {
 	*x = Backups_Stored{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[102]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9065,7 +9159,7 @@ func (x *Backups_Stored) String() string {
 func (*Backups_Stored) ProtoMessage() {}
 
 func (x *Backups_Stored) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[102]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9416,7 +9510,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x10_disk_free_bytes\"*\n" +
 	"\x04Link\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02up\x18\x02 \x01(\bR\x02up\"\x8e\x1d\n" +
+	"\x02up\x18\x02 \x01(\bR\x02up\"\xd2\x1d\n" +
 	"\tDoRequest\x12\x19\n" +
 	"\border_id\x18\x01 \x01(\tR\aorderId\x12\x16\n" +
 	"\x06expect\x18\x02 \x01(\tR\x06expect\x12%\n" +
@@ -9460,7 +9554,8 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\arestore\x18= \x01(\v2\x14.holdfast.v1.RestoreH\x00R\arestore\x12>\n" +
 	"\fstore_backup\x18\xb4\x01 \x01(\v2\x18.holdfast.v1.StoreBackupH\x00R\vstoreBackup\x12D\n" +
 	"\x0erestore_backup\x18\xb5\x01 \x01(\v2\x1a.holdfast.v1.RestoreBackupH\x00R\rrestoreBackup\x12G\n" +
-	"\x0fset_destination\x18\xb6\x01 \x01(\v2\x1b.holdfast.v1.SetDestinationH\x00R\x0esetDestination\x12A\n" +
+	"\x0fset_destination\x18\xb6\x01 \x01(\v2\x1b.holdfast.v1.SetDestinationH\x00R\x0esetDestination\x12B\n" +
+	"\x0eadd_backup_key\x18\x99\x02 \x01(\v2\x19.holdfast.v1.AddBackupKeyH\x00R\faddBackupKey\x12A\n" +
 	"\rtake_snapshot\x18\xb7\x01 \x01(\v2\x19.holdfast.v1.TakeSnapshotH\x00R\ftakeSnapshot\x12G\n" +
 	"\x0fdelete_snapshot\x18\xb8\x01 \x01(\v2\x1b.holdfast.v1.DeleteSnapshotH\x00R\x0edeleteSnapshot\x12G\n" +
 	"\x0frevert_snapshot\x18\xb9\x01 \x01(\v2\x1b.holdfast.v1.RevertSnapshotH\x00R\x0erevertSnapshot\x122\n" +
@@ -9673,7 +9768,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x02on\x18\x02 \x01(\tR\x02on\"D\n" +
 	"\x06Backup\x12\x0e\n" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\x12*\n" +
-	"\x11spill_limit_bytes\x18\x02 \x01(\x04R\x0fspillLimitBytes\"\x88\x05\n" +
+	"\x11spill_limit_bytes\x18\x02 \x01(\x04R\x0fspillLimitBytes\"\xa1\x05\n" +
 	"\aBackups\x12\x0e\n" +
 	"\x02to\x18\x01 \x01(\tR\x02to\x12#\n" +
 	"\revery_seconds\x18\x02 \x01(\rR\feverySeconds\x12\x0e\n" +
@@ -9685,7 +9780,8 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\aoverdue\x18\b \x01(\bR\aoverdue\x12\x18\n" +
 	"\afailure\x18\t \x01(\tR\afailure\x126\n" +
 	"\bverified\x18\n" +
-	" \x01(\v2\x1a.google.protobuf.TimestampR\bverified\x12\x1d\n" +
+	" \x01(\v2\x1a.google.protobuf.TimestampR\bverified\x12\x17\n" +
+	"\x06damage\x18\xa2\x02 \x03(\tR\x06damage\x12\x1d\n" +
 	"\n" +
 	"keep_daily\x18\x14 \x01(\rR\tkeepDaily\x12\x1f\n" +
 	"\vkeep_weekly\x18\x15 \x01(\rR\n" +
@@ -9932,13 +10028,20 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x06backup\x18\x02 \x01(\tR\x06backup\x12\x0e\n" +
 	"\x02vm\x18\x03 \x01(\tR\x02vm\x12'\n" +
 	"\x0fdiscard_present\x18\x04 \x01(\bR\x0ediscardPresent\x12\"\n" +
-	"\x02as\x18\x05 \x01(\v2\x12.holdfast.v1.NewVMR\x02as\"\x94\x01\n" +
+	"\x02as\x18\x05 \x01(\v2\x12.holdfast.v1.NewVMR\x02as\"\xde\x01\n" +
 	"\x0eSetDestination\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06folder\x18\x02 \x01(\tR\x06folder\x12\x13\n" +
 	"\x04user\x18\xf0\x01 \x01(\tR\x04user\x12\x1b\n" +
 	"\bpassword\x18\xf1\x01 \x01(\tR\bpassword\x12$\n" +
-	"\rcreate_folder\x18\xd2\x01 \x01(\bR\fcreateFolder\"Q\n" +
+	"\rcreate_folder\x18\xd2\x01 \x01(\bR\fcreateFolder\x12\x17\n" +
+	"\x06format\x18\xa2\x02 \x01(\tR\x06format\x12!\n" +
+	"\tlock_days\x18\xa3\x02 \x01(\rH\x00R\blockDays\x88\x01\x01B\f\n" +
+	"\n" +
+	"_lock_days\":\n" +
+	"\fAddBackupKey\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x18\n" +
+	"\areplace\x18\x02 \x01(\bR\areplace\"Q\n" +
 	"\x05Share\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x1a\n" +
@@ -10008,7 +10111,7 @@ func file_holdfast_v1_pool_proto_rawDescGZIP() []byte {
 }
 
 var file_holdfast_v1_pool_proto_enumTypes = make([]protoimpl.EnumInfo, 12)
-var file_holdfast_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 107)
+var file_holdfast_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 108)
 var file_holdfast_v1_pool_proto_goTypes = []any{
 	(PowerDownState_Phase)(0),     // 0: holdfast.v1.PowerDownState.Phase
 	(VM_State)(0),                 // 1: holdfast.v1.VM.State
@@ -10105,34 +10208,35 @@ var file_holdfast_v1_pool_proto_goTypes = []any{
 	(*StoreBackup)(nil),           // 92: holdfast.v1.StoreBackup
 	(*RestoreBackup)(nil),         // 93: holdfast.v1.RestoreBackup
 	(*SetDestination)(nil),        // 94: holdfast.v1.SetDestination
-	(*Share)(nil),                 // 95: holdfast.v1.Share
-	(*Update)(nil),                // 96: holdfast.v1.Update
-	(*Rollout)(nil),               // 97: holdfast.v1.Rollout
-	(*UseDisks)(nil),              // 98: holdfast.v1.UseDisks
-	(*AddBridge)(nil),             // 99: holdfast.v1.AddBridge
-	(*AddLink)(nil),               // 100: holdfast.v1.AddLink
-	(*AddSSHKey)(nil),             // 101: holdfast.v1.AddSSHKey
-	nil,                           // 102: holdfast.v1.PoolSettings.ValuesEntry
-	nil,                           // 103: holdfast.v1.Recovery.BridgesEntry
-	nil,                           // 104: holdfast.v1.BridgeMap.NamesEntry
-	nil,                           // 105: holdfast.v1.Member.AddressesEntry
-	nil,                           // 106: holdfast.v1.DoRequest.IdentitiesEntry
-	nil,                           // 107: holdfast.v1.Set.PolicyEntry
-	(*Policies_Settings)(nil),     // 108: holdfast.v1.Policies.Settings
-	nil,                           // 109: holdfast.v1.Policies.HostsEntry
-	nil,                           // 110: holdfast.v1.Policies.GroupsEntry
-	nil,                           // 111: holdfast.v1.Policies.VmsEntry
-	nil,                           // 112: holdfast.v1.Policies.Settings.ValuesEntry
-	(*Drill_Interruption)(nil),    // 113: holdfast.v1.Drill.Interruption
-	(*Backups_Stored)(nil),        // 114: holdfast.v1.Backups.Stored
-	nil,                           // 115: holdfast.v1.DoResponse.IdentitiesEntry
-	nil,                           // 116: holdfast.v1.ScrubReport.SkippedEntry
-	nil,                           // 117: holdfast.v1.VMSnapshot.MissingEntry
-	nil,                           // 118: holdfast.v1.AddLink.NicsEntry
-	(*timestamppb.Timestamp)(nil), // 119: google.protobuf.Timestamp
+	(*AddBackupKey)(nil),          // 95: holdfast.v1.AddBackupKey
+	(*Share)(nil),                 // 96: holdfast.v1.Share
+	(*Update)(nil),                // 97: holdfast.v1.Update
+	(*Rollout)(nil),               // 98: holdfast.v1.Rollout
+	(*UseDisks)(nil),              // 99: holdfast.v1.UseDisks
+	(*AddBridge)(nil),             // 100: holdfast.v1.AddBridge
+	(*AddLink)(nil),               // 101: holdfast.v1.AddLink
+	(*AddSSHKey)(nil),             // 102: holdfast.v1.AddSSHKey
+	nil,                           // 103: holdfast.v1.PoolSettings.ValuesEntry
+	nil,                           // 104: holdfast.v1.Recovery.BridgesEntry
+	nil,                           // 105: holdfast.v1.BridgeMap.NamesEntry
+	nil,                           // 106: holdfast.v1.Member.AddressesEntry
+	nil,                           // 107: holdfast.v1.DoRequest.IdentitiesEntry
+	nil,                           // 108: holdfast.v1.Set.PolicyEntry
+	(*Policies_Settings)(nil),     // 109: holdfast.v1.Policies.Settings
+	nil,                           // 110: holdfast.v1.Policies.HostsEntry
+	nil,                           // 111: holdfast.v1.Policies.GroupsEntry
+	nil,                           // 112: holdfast.v1.Policies.VmsEntry
+	nil,                           // 113: holdfast.v1.Policies.Settings.ValuesEntry
+	(*Drill_Interruption)(nil),    // 114: holdfast.v1.Drill.Interruption
+	(*Backups_Stored)(nil),        // 115: holdfast.v1.Backups.Stored
+	nil,                           // 116: holdfast.v1.DoResponse.IdentitiesEntry
+	nil,                           // 117: holdfast.v1.ScrubReport.SkippedEntry
+	nil,                           // 118: holdfast.v1.VMSnapshot.MissingEntry
+	nil,                           // 119: holdfast.v1.AddLink.NicsEntry
+	(*timestamppb.Timestamp)(nil), // 120: google.protobuf.Timestamp
 }
 var file_holdfast_v1_pool_proto_depIdxs = []int32{
-	119, // 0: holdfast.v1.StatusResponse.as_of:type_name -> google.protobuf.Timestamp
+	120, // 0: holdfast.v1.StatusResponse.as_of:type_name -> google.protobuf.Timestamp
 	26,  // 1: holdfast.v1.StatusResponse.vms:type_name -> holdfast.v1.VM
 	36,  // 2: holdfast.v1.StatusResponse.members:type_name -> holdfast.v1.Member
 	25,  // 3: holdfast.v1.StatusResponse.settings:type_name -> holdfast.v1.PoolSettings
@@ -10143,10 +10247,10 @@ var file_holdfast_v1_pool_proto_depIdxs = []int32{
 	22,  // 8: holdfast.v1.StatusResponse.to_do_items:type_name -> holdfast.v1.ToDo
 	21,  // 9: holdfast.v1.StatusResponse.failed_components:type_name -> holdfast.v1.FailedComponent
 	20,  // 10: holdfast.v1.StatusResponse.activities:type_name -> holdfast.v1.Activity
-	97,  // 11: holdfast.v1.StatusResponse.rollout:type_name -> holdfast.v1.Rollout
+	98,  // 11: holdfast.v1.StatusResponse.rollout:type_name -> holdfast.v1.Rollout
 	0,   // 12: holdfast.v1.PowerDownState.phase:type_name -> holdfast.v1.PowerDownState.Phase
-	119, // 13: holdfast.v1.PowerDownState.time:type_name -> google.protobuf.Timestamp
-	102, // 14: holdfast.v1.PoolSettings.values:type_name -> holdfast.v1.PoolSettings.ValuesEntry
+	120, // 13: holdfast.v1.PowerDownState.time:type_name -> google.protobuf.Timestamp
+	103, // 14: holdfast.v1.PoolSettings.values:type_name -> holdfast.v1.PoolSettings.ValuesEntry
 	1,   // 15: holdfast.v1.VM.state:type_name -> holdfast.v1.VM.State
 	34,  // 16: holdfast.v1.VM.disks:type_name -> holdfast.v1.Disk
 	31,  // 17: holdfast.v1.VM.cost:type_name -> holdfast.v1.Cost
@@ -10158,18 +10262,18 @@ var file_holdfast_v1_pool_proto_depIdxs = []int32{
 	59,  // 23: holdfast.v1.VM.snapshot_schedule:type_name -> holdfast.v1.Backups
 	32,  // 24: holdfast.v1.VM.migration:type_name -> holdfast.v1.Migration
 	27,  // 25: holdfast.v1.VM.copies:type_name -> holdfast.v1.DiskCopy
-	119, // 26: holdfast.v1.DiskCopy.verified:type_name -> google.protobuf.Timestamp
+	120, // 26: holdfast.v1.DiskCopy.verified:type_name -> google.protobuf.Timestamp
 	2,   // 27: holdfast.v1.Recovery.state:type_name -> holdfast.v1.Recovery.State
-	119, // 28: holdfast.v1.Recovery.complete_until:type_name -> google.protobuf.Timestamp
-	103, // 29: holdfast.v1.Recovery.bridges:type_name -> holdfast.v1.Recovery.BridgesEntry
+	120, // 28: holdfast.v1.Recovery.complete_until:type_name -> google.protobuf.Timestamp
+	104, // 29: holdfast.v1.Recovery.bridges:type_name -> holdfast.v1.Recovery.BridgesEntry
 	30,  // 30: holdfast.v1.AddRecovery.bridges:type_name -> holdfast.v1.BridgeMap
-	104, // 31: holdfast.v1.BridgeMap.names:type_name -> holdfast.v1.BridgeMap.NamesEntry
+	105, // 31: holdfast.v1.BridgeMap.names:type_name -> holdfast.v1.BridgeMap.NamesEntry
 	3,   // 32: holdfast.v1.Migration.method:type_name -> holdfast.v1.Migration.Method
 	4,   // 33: holdfast.v1.Member.state:type_name -> holdfast.v1.Member.State
 	37,  // 34: holdfast.v1.Member.links:type_name -> holdfast.v1.Link
 	5,   // 35: holdfast.v1.Member.vote:type_name -> holdfast.v1.Member.Vote
-	105, // 36: holdfast.v1.Member.addresses:type_name -> holdfast.v1.Member.AddressesEntry
-	106, // 37: holdfast.v1.DoRequest.identities:type_name -> holdfast.v1.DoRequest.IdentitiesEntry
+	106, // 36: holdfast.v1.Member.addresses:type_name -> holdfast.v1.Member.AddressesEntry
+	107, // 37: holdfast.v1.DoRequest.identities:type_name -> holdfast.v1.DoRequest.IdentitiesEntry
 	64,  // 38: holdfast.v1.DoRequest.protect:type_name -> holdfast.v1.Protect
 	74,  // 39: holdfast.v1.DoRequest.start:type_name -> holdfast.v1.AboutVM
 	74,  // 40: holdfast.v1.DoRequest.stop:type_name -> holdfast.v1.AboutVM
@@ -10194,112 +10298,113 @@ var file_holdfast_v1_pool_proto_depIdxs = []int32{
 	92,  // 59: holdfast.v1.DoRequest.store_backup:type_name -> holdfast.v1.StoreBackup
 	93,  // 60: holdfast.v1.DoRequest.restore_backup:type_name -> holdfast.v1.RestoreBackup
 	94,  // 61: holdfast.v1.DoRequest.set_destination:type_name -> holdfast.v1.SetDestination
-	86,  // 62: holdfast.v1.DoRequest.take_snapshot:type_name -> holdfast.v1.TakeSnapshot
-	87,  // 63: holdfast.v1.DoRequest.delete_snapshot:type_name -> holdfast.v1.DeleteSnapshot
-	89,  // 64: holdfast.v1.DoRequest.revert_snapshot:type_name -> holdfast.v1.RevertSnapshot
-	91,  // 65: holdfast.v1.DoRequest.clone_vm:type_name -> holdfast.v1.CloneVM
-	74,  // 66: holdfast.v1.DoRequest.scrub:type_name -> holdfast.v1.AboutVM
-	61,  // 67: holdfast.v1.DoRequest.discard_copy:type_name -> holdfast.v1.DiscardCopy
-	62,  // 68: holdfast.v1.DoRequest.claim:type_name -> holdfast.v1.Claim
-	63,  // 69: holdfast.v1.DoRequest.unclaim:type_name -> holdfast.v1.Unclaim
-	39,  // 70: holdfast.v1.DoRequest.set:type_name -> holdfast.v1.Set
-	25,  // 71: holdfast.v1.DoRequest.settings:type_name -> holdfast.v1.PoolSettings
-	41,  // 72: holdfast.v1.DoRequest.apart:type_name -> holdfast.v1.Apart
-	44,  // 73: holdfast.v1.DoRequest.apply:type_name -> holdfast.v1.Apply
-	46,  // 74: holdfast.v1.DoRequest.place:type_name -> holdfast.v1.Place
-	29,  // 75: holdfast.v1.DoRequest.add_recovery:type_name -> holdfast.v1.AddRecovery
-	74,  // 76: holdfast.v1.DoRequest.remove_recovery:type_name -> holdfast.v1.AboutVM
-	74,  // 77: holdfast.v1.DoRequest.test_recovery:type_name -> holdfast.v1.AboutVM
-	74,  // 78: holdfast.v1.DoRequest.fail_over:type_name -> holdfast.v1.AboutVM
-	74,  // 79: holdfast.v1.DoRequest.fail_back:type_name -> holdfast.v1.AboutVM
-	74,  // 80: holdfast.v1.DoRequest.show_config:type_name -> holdfast.v1.AboutVM
-	51,  // 81: holdfast.v1.DoRequest.configure:type_name -> holdfast.v1.Configure
-	64,  // 82: holdfast.v1.DoRequest.protect_shared:type_name -> holdfast.v1.Protect
-	65,  // 83: holdfast.v1.DoRequest.protect_guest:type_name -> holdfast.v1.ProtectGuest
-	42,  // 84: holdfast.v1.DoRequest.mute:type_name -> holdfast.v1.Mute
-	23,  // 85: holdfast.v1.DoRequest.power_down:type_name -> holdfast.v1.PowerDown
-	75,  // 86: holdfast.v1.DoRequest.drop_twins:type_name -> holdfast.v1.AboutMember
-	75,  // 87: holdfast.v1.DoRequest.drill:type_name -> holdfast.v1.AboutMember
-	75,  // 88: holdfast.v1.DoRequest.restart_daemon:type_name -> holdfast.v1.AboutMember
-	96,  // 89: holdfast.v1.DoRequest.update:type_name -> holdfast.v1.Update
-	75,  // 90: holdfast.v1.DoRequest.reboot_member:type_name -> holdfast.v1.AboutMember
-	98,  // 91: holdfast.v1.DoRequest.use_disks:type_name -> holdfast.v1.UseDisks
-	99,  // 92: holdfast.v1.DoRequest.add_bridge:type_name -> holdfast.v1.AddBridge
-	100, // 93: holdfast.v1.DoRequest.add_link:type_name -> holdfast.v1.AddLink
-	101, // 94: holdfast.v1.DoRequest.add_ssh_key:type_name -> holdfast.v1.AddSSHKey
-	75,  // 95: holdfast.v1.DoRequest.qualify:type_name -> holdfast.v1.AboutMember
-	107, // 96: holdfast.v1.Set.policy:type_name -> holdfast.v1.Set.PolicyEntry
-	109, // 97: holdfast.v1.Policies.hosts:type_name -> holdfast.v1.Policies.HostsEntry
-	110, // 98: holdfast.v1.Policies.groups:type_name -> holdfast.v1.Policies.GroupsEntry
-	111, // 99: holdfast.v1.Policies.vms:type_name -> holdfast.v1.Policies.VmsEntry
-	41,  // 100: holdfast.v1.Policies.apart:type_name -> holdfast.v1.Apart
-	119, // 101: holdfast.v1.Muted.until:type_name -> google.protobuf.Timestamp
-	3,   // 102: holdfast.v1.Migrate.method:type_name -> holdfast.v1.Migration.Method
-	119, // 103: holdfast.v1.Drill.time:type_name -> google.protobuf.Timestamp
-	6,   // 104: holdfast.v1.Drill.state:type_name -> holdfast.v1.Drill.State
-	113, // 105: holdfast.v1.Drill.vms:type_name -> holdfast.v1.Drill.Interruption
-	7,   // 106: holdfast.v1.Drill.notification:type_name -> holdfast.v1.Drill.Notification
-	53,  // 107: holdfast.v1.Configure.add_disks:type_name -> holdfast.v1.NewDisk
-	52,  // 108: holdfast.v1.Configure.set_nics:type_name -> holdfast.v1.NICChange
-	35,  // 109: holdfast.v1.Configuration.nics:type_name -> holdfast.v1.NIC
-	34,  // 110: holdfast.v1.Configuration.disks:type_name -> holdfast.v1.Disk
-	114, // 111: holdfast.v1.Backups.last:type_name -> holdfast.v1.Backups.Stored
-	119, // 112: holdfast.v1.Backups.next:type_name -> google.protobuf.Timestamp
-	119, // 113: holdfast.v1.Backups.verified:type_name -> google.protobuf.Timestamp
-	59,  // 114: holdfast.v1.Backups.destinations:type_name -> holdfast.v1.Backups
-	67,  // 115: holdfast.v1.CreateVM.export:type_name -> holdfast.v1.FromExport
-	68,  // 116: holdfast.v1.FromExport.source:type_name -> holdfast.v1.ExportSource
-	72,  // 117: holdfast.v1.Import.disks:type_name -> holdfast.v1.ImportDisk
-	8,   // 118: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
-	73,  // 119: holdfast.v1.DoResponse.staged:type_name -> holdfast.v1.Staged
-	45,  // 120: holdfast.v1.DoResponse.policy_plan:type_name -> holdfast.v1.PolicyPlan
-	47,  // 121: holdfast.v1.DoResponse.placement:type_name -> holdfast.v1.Placement
-	54,  // 122: holdfast.v1.DoResponse.config:type_name -> holdfast.v1.Configuration
-	88,  // 123: holdfast.v1.DoResponse.snapshots:type_name -> holdfast.v1.SnapshotIDs
-	115, // 124: holdfast.v1.DoResponse.identities:type_name -> holdfast.v1.DoResponse.IdentitiesEntry
-	78,  // 125: holdfast.v1.DoResponse.scrub:type_name -> holdfast.v1.ScrubReport
-	116, // 126: holdfast.v1.ScrubReport.skipped:type_name -> holdfast.v1.ScrubReport.SkippedEntry
-	79,  // 127: holdfast.v1.ScrubReport.findings:type_name -> holdfast.v1.ScrubFinding
-	9,   // 128: holdfast.v1.ScrubFinding.outcome:type_name -> holdfast.v1.ScrubFinding.Outcome
-	119, // 129: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
-	10,  // 130: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
-	119, // 131: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
-	80,  // 132: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
-	19,  // 133: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
-	80,  // 134: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
-	119, // 135: holdfast.v1.VMSnapshot.time:type_name -> google.protobuf.Timestamp
-	119, // 136: holdfast.v1.VMSnapshot.expires:type_name -> google.protobuf.Timestamp
-	117, // 137: holdfast.v1.VMSnapshot.missing:type_name -> holdfast.v1.VMSnapshot.MissingEntry
-	88,  // 138: holdfast.v1.DeleteSnapshot.confirmed:type_name -> holdfast.v1.SnapshotIDs
-	90,  // 139: holdfast.v1.CloneVM.as:type_name -> holdfast.v1.NewVM
-	90,  // 140: holdfast.v1.RestoreBackup.as:type_name -> holdfast.v1.NewVM
-	11,  // 141: holdfast.v1.Rollout.state:type_name -> holdfast.v1.Rollout.State
-	119, // 142: holdfast.v1.Rollout.time:type_name -> google.protobuf.Timestamp
-	118, // 143: holdfast.v1.AddLink.nics:type_name -> holdfast.v1.AddLink.NicsEntry
-	112, // 144: holdfast.v1.Policies.Settings.values:type_name -> holdfast.v1.Policies.Settings.ValuesEntry
-	108, // 145: holdfast.v1.Policies.HostsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	108, // 146: holdfast.v1.Policies.GroupsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	108, // 147: holdfast.v1.Policies.VmsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	119, // 148: holdfast.v1.Backups.Stored.time:type_name -> google.protobuf.Timestamp
-	18,  // 149: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
-	38,  // 150: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
-	81,  // 151: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
-	83,  // 152: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
-	16,  // 153: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
-	12,  // 154: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
-	14,  // 155: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
-	19,  // 156: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
-	77,  // 157: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
-	82,  // 158: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
-	84,  // 159: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
-	17,  // 160: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
-	13,  // 161: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
-	15,  // 162: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
-	156, // [156:163] is the sub-list for method output_type
-	149, // [149:156] is the sub-list for method input_type
-	149, // [149:149] is the sub-list for extension type_name
-	149, // [149:149] is the sub-list for extension extendee
-	0,   // [0:149] is the sub-list for field type_name
+	95,  // 62: holdfast.v1.DoRequest.add_backup_key:type_name -> holdfast.v1.AddBackupKey
+	86,  // 63: holdfast.v1.DoRequest.take_snapshot:type_name -> holdfast.v1.TakeSnapshot
+	87,  // 64: holdfast.v1.DoRequest.delete_snapshot:type_name -> holdfast.v1.DeleteSnapshot
+	89,  // 65: holdfast.v1.DoRequest.revert_snapshot:type_name -> holdfast.v1.RevertSnapshot
+	91,  // 66: holdfast.v1.DoRequest.clone_vm:type_name -> holdfast.v1.CloneVM
+	74,  // 67: holdfast.v1.DoRequest.scrub:type_name -> holdfast.v1.AboutVM
+	61,  // 68: holdfast.v1.DoRequest.discard_copy:type_name -> holdfast.v1.DiscardCopy
+	62,  // 69: holdfast.v1.DoRequest.claim:type_name -> holdfast.v1.Claim
+	63,  // 70: holdfast.v1.DoRequest.unclaim:type_name -> holdfast.v1.Unclaim
+	39,  // 71: holdfast.v1.DoRequest.set:type_name -> holdfast.v1.Set
+	25,  // 72: holdfast.v1.DoRequest.settings:type_name -> holdfast.v1.PoolSettings
+	41,  // 73: holdfast.v1.DoRequest.apart:type_name -> holdfast.v1.Apart
+	44,  // 74: holdfast.v1.DoRequest.apply:type_name -> holdfast.v1.Apply
+	46,  // 75: holdfast.v1.DoRequest.place:type_name -> holdfast.v1.Place
+	29,  // 76: holdfast.v1.DoRequest.add_recovery:type_name -> holdfast.v1.AddRecovery
+	74,  // 77: holdfast.v1.DoRequest.remove_recovery:type_name -> holdfast.v1.AboutVM
+	74,  // 78: holdfast.v1.DoRequest.test_recovery:type_name -> holdfast.v1.AboutVM
+	74,  // 79: holdfast.v1.DoRequest.fail_over:type_name -> holdfast.v1.AboutVM
+	74,  // 80: holdfast.v1.DoRequest.fail_back:type_name -> holdfast.v1.AboutVM
+	74,  // 81: holdfast.v1.DoRequest.show_config:type_name -> holdfast.v1.AboutVM
+	51,  // 82: holdfast.v1.DoRequest.configure:type_name -> holdfast.v1.Configure
+	64,  // 83: holdfast.v1.DoRequest.protect_shared:type_name -> holdfast.v1.Protect
+	65,  // 84: holdfast.v1.DoRequest.protect_guest:type_name -> holdfast.v1.ProtectGuest
+	42,  // 85: holdfast.v1.DoRequest.mute:type_name -> holdfast.v1.Mute
+	23,  // 86: holdfast.v1.DoRequest.power_down:type_name -> holdfast.v1.PowerDown
+	75,  // 87: holdfast.v1.DoRequest.drop_twins:type_name -> holdfast.v1.AboutMember
+	75,  // 88: holdfast.v1.DoRequest.drill:type_name -> holdfast.v1.AboutMember
+	75,  // 89: holdfast.v1.DoRequest.restart_daemon:type_name -> holdfast.v1.AboutMember
+	97,  // 90: holdfast.v1.DoRequest.update:type_name -> holdfast.v1.Update
+	75,  // 91: holdfast.v1.DoRequest.reboot_member:type_name -> holdfast.v1.AboutMember
+	99,  // 92: holdfast.v1.DoRequest.use_disks:type_name -> holdfast.v1.UseDisks
+	100, // 93: holdfast.v1.DoRequest.add_bridge:type_name -> holdfast.v1.AddBridge
+	101, // 94: holdfast.v1.DoRequest.add_link:type_name -> holdfast.v1.AddLink
+	102, // 95: holdfast.v1.DoRequest.add_ssh_key:type_name -> holdfast.v1.AddSSHKey
+	75,  // 96: holdfast.v1.DoRequest.qualify:type_name -> holdfast.v1.AboutMember
+	108, // 97: holdfast.v1.Set.policy:type_name -> holdfast.v1.Set.PolicyEntry
+	110, // 98: holdfast.v1.Policies.hosts:type_name -> holdfast.v1.Policies.HostsEntry
+	111, // 99: holdfast.v1.Policies.groups:type_name -> holdfast.v1.Policies.GroupsEntry
+	112, // 100: holdfast.v1.Policies.vms:type_name -> holdfast.v1.Policies.VmsEntry
+	41,  // 101: holdfast.v1.Policies.apart:type_name -> holdfast.v1.Apart
+	120, // 102: holdfast.v1.Muted.until:type_name -> google.protobuf.Timestamp
+	3,   // 103: holdfast.v1.Migrate.method:type_name -> holdfast.v1.Migration.Method
+	120, // 104: holdfast.v1.Drill.time:type_name -> google.protobuf.Timestamp
+	6,   // 105: holdfast.v1.Drill.state:type_name -> holdfast.v1.Drill.State
+	114, // 106: holdfast.v1.Drill.vms:type_name -> holdfast.v1.Drill.Interruption
+	7,   // 107: holdfast.v1.Drill.notification:type_name -> holdfast.v1.Drill.Notification
+	53,  // 108: holdfast.v1.Configure.add_disks:type_name -> holdfast.v1.NewDisk
+	52,  // 109: holdfast.v1.Configure.set_nics:type_name -> holdfast.v1.NICChange
+	35,  // 110: holdfast.v1.Configuration.nics:type_name -> holdfast.v1.NIC
+	34,  // 111: holdfast.v1.Configuration.disks:type_name -> holdfast.v1.Disk
+	115, // 112: holdfast.v1.Backups.last:type_name -> holdfast.v1.Backups.Stored
+	120, // 113: holdfast.v1.Backups.next:type_name -> google.protobuf.Timestamp
+	120, // 114: holdfast.v1.Backups.verified:type_name -> google.protobuf.Timestamp
+	59,  // 115: holdfast.v1.Backups.destinations:type_name -> holdfast.v1.Backups
+	67,  // 116: holdfast.v1.CreateVM.export:type_name -> holdfast.v1.FromExport
+	68,  // 117: holdfast.v1.FromExport.source:type_name -> holdfast.v1.ExportSource
+	72,  // 118: holdfast.v1.Import.disks:type_name -> holdfast.v1.ImportDisk
+	8,   // 119: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
+	73,  // 120: holdfast.v1.DoResponse.staged:type_name -> holdfast.v1.Staged
+	45,  // 121: holdfast.v1.DoResponse.policy_plan:type_name -> holdfast.v1.PolicyPlan
+	47,  // 122: holdfast.v1.DoResponse.placement:type_name -> holdfast.v1.Placement
+	54,  // 123: holdfast.v1.DoResponse.config:type_name -> holdfast.v1.Configuration
+	88,  // 124: holdfast.v1.DoResponse.snapshots:type_name -> holdfast.v1.SnapshotIDs
+	116, // 125: holdfast.v1.DoResponse.identities:type_name -> holdfast.v1.DoResponse.IdentitiesEntry
+	78,  // 126: holdfast.v1.DoResponse.scrub:type_name -> holdfast.v1.ScrubReport
+	117, // 127: holdfast.v1.ScrubReport.skipped:type_name -> holdfast.v1.ScrubReport.SkippedEntry
+	79,  // 128: holdfast.v1.ScrubReport.findings:type_name -> holdfast.v1.ScrubFinding
+	9,   // 129: holdfast.v1.ScrubFinding.outcome:type_name -> holdfast.v1.ScrubFinding.Outcome
+	120, // 130: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
+	10,  // 131: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
+	120, // 132: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
+	80,  // 133: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
+	19,  // 134: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
+	80,  // 135: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
+	120, // 136: holdfast.v1.VMSnapshot.time:type_name -> google.protobuf.Timestamp
+	120, // 137: holdfast.v1.VMSnapshot.expires:type_name -> google.protobuf.Timestamp
+	118, // 138: holdfast.v1.VMSnapshot.missing:type_name -> holdfast.v1.VMSnapshot.MissingEntry
+	88,  // 139: holdfast.v1.DeleteSnapshot.confirmed:type_name -> holdfast.v1.SnapshotIDs
+	90,  // 140: holdfast.v1.CloneVM.as:type_name -> holdfast.v1.NewVM
+	90,  // 141: holdfast.v1.RestoreBackup.as:type_name -> holdfast.v1.NewVM
+	11,  // 142: holdfast.v1.Rollout.state:type_name -> holdfast.v1.Rollout.State
+	120, // 143: holdfast.v1.Rollout.time:type_name -> google.protobuf.Timestamp
+	119, // 144: holdfast.v1.AddLink.nics:type_name -> holdfast.v1.AddLink.NicsEntry
+	113, // 145: holdfast.v1.Policies.Settings.values:type_name -> holdfast.v1.Policies.Settings.ValuesEntry
+	109, // 146: holdfast.v1.Policies.HostsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	109, // 147: holdfast.v1.Policies.GroupsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	109, // 148: holdfast.v1.Policies.VmsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	120, // 149: holdfast.v1.Backups.Stored.time:type_name -> google.protobuf.Timestamp
+	18,  // 150: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
+	38,  // 151: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
+	81,  // 152: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
+	83,  // 153: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
+	16,  // 154: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
+	12,  // 155: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
+	14,  // 156: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
+	19,  // 157: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
+	77,  // 158: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
+	82,  // 159: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
+	84,  // 160: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
+	17,  // 161: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
+	13,  // 162: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
+	15,  // 163: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
+	157, // [157:164] is the sub-list for method output_type
+	150, // [150:157] is the sub-list for method input_type
+	150, // [150:150] is the sub-list for extension type_name
+	150, // [150:150] is the sub-list for extension extendee
+	0,   // [0:150] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_pool_proto_init() }
@@ -10339,6 +10444,7 @@ func file_holdfast_v1_pool_proto_init() {
 		(*DoRequest_StoreBackup)(nil),
 		(*DoRequest_RestoreBackup)(nil),
 		(*DoRequest_SetDestination)(nil),
+		(*DoRequest_AddBackupKey)(nil),
 		(*DoRequest_TakeSnapshot)(nil),
 		(*DoRequest_DeleteSnapshot)(nil),
 		(*DoRequest_RevertSnapshot)(nil),
@@ -10380,14 +10486,15 @@ func file_holdfast_v1_pool_proto_init() {
 	file_holdfast_v1_pool_proto_msgTypes[40].OneofWrappers = []any{}
 	file_holdfast_v1_pool_proto_msgTypes[47].OneofWrappers = []any{}
 	file_holdfast_v1_pool_proto_msgTypes[74].OneofWrappers = []any{}
-	file_holdfast_v1_pool_proto_msgTypes[101].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[82].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[102].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_pool_proto_rawDesc), len(file_holdfast_v1_pool_proto_rawDesc)),
 			NumEnums:      12,
-			NumMessages:   107,
+			NumMessages:   108,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

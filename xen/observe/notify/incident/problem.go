@@ -61,6 +61,9 @@ func Assess(o status.Observation) []Problem {
 		if v.SnapshotSchedule.GetFailure() != "" {
 			problems = append(problems, Problem{Kind: events.ProblemSnapshotFailing, Name: v.Name, VM: v.Name})
 		}
+		if len(v.Backups.GetDamage()) > 0 {
+			problems = append(problems, Problem{Kind: events.ProblemBackupDamaged, Name: v.Name, VM: v.Name})
+		}
 		for _, b := range api.EachDestination(v.Backups) {
 			if b.Overdue {
 				problems = append(problems, Problem{Kind: events.ProblemBackupOverdue, Name: api.BackupSubject(v, b), VM: v.Name})

@@ -83,6 +83,7 @@ func (m *Commands) Table() map[string]runner.Command {
 			Inspect: m.inspectRestoreBackup,
 		},
 		"set_destination": {Role: api.Admin, Line: destinationLine, Inspect: m.inspectSetDestination, Impact: runner.Says(runner.NoImpact)},
+		"add_backup_key":  {Role: api.Admin, Line: keyLine, Plan: m.planAddKey, Impact: runner.Says(runner.NoImpact)},
 		"take_snapshot": {
 			Role: api.Operator, Forward: m.hostOfBackup, Inspect: m.OfKnownVM(m.OfNewestCopy(m.inspectTakeSnapshot)),
 		},

@@ -16,6 +16,7 @@ import (
 	"holdfast/xen/api"
 	"holdfast/xen/core/events"
 	"holdfast/xen/core/node"
+	"holdfast/xen/disk/repository"
 	"holdfast/xen/member"
 	"holdfast/xen/ops/machines"
 	"holdfast/xen/ops/manage/runner"
@@ -23,15 +24,26 @@ import (
 )
 
 func destinationLine(r runner.Request) string {
-	switch asked := r.GetSetDestination(); {
+	asked, line := r.GetSetDestination(), "destination add {name} {folder}"
+	switch {
 	case asked.GetFolder() == "":
 		return runner.Typed("destination remove {name}")(r)
+	case repository.IsBucketAddress(asked.Folder) && strings.ContainsAny(asked.Folder, "@?"): // it may have a secret
+		line = "destination add {name} BUCKET --user ACCESS-KEY"
+	case repository.IsBucketAddress(asked.Folder):
+		line += " --user ACCESS-KEY"
 	case machines.HasCredentials(asked.Folder):
-		return runner.Typed("destination add {name} SHARE --user USER")(r)
+		line = "destination add {name} SHARE --user USER"
 	case asked.CreateFolder:
-		return runner.Typed("destination add {name} {folder} --create")(r)
+		line += " --create"
 	}
-	return runner.Typed("destination add {name} {folder}")(r)
+	if asked.Format != "" {
+		line += " --format {format}"
+	}
+	if asked.LockDays != nil {
+		line += fmt.Sprint(" --lock-days ", *asked.LockDays)
+	}
+	return runner.Typed(line)(r)
 }
 
 // shareAddress matches the ways to name a network share: //nas/backup, \\nas\backup, nas:/backup and smb://nas/backup.
@@ -52,6 +64,8 @@ func (m *Commands) inspectSetDestination(ctx context.Context, r runner.Request) 
 		return runner.Failing(runner.Refuse(model.CodeInvalid, fmt.Sprintf("%q cannot name a destination: %v.", name, err), "")), nil
 	case folder == "":
 		return m.planRemoveDestination, nil
+	case repository.IsBucketAddress(folder):
+		return m.inspectBucket(ctx, r)
 	case isOneLine && !filepath.IsAbs(folder) && shareAddress.MatchString(folder):
 		return m.inspectShare(ctx, r)
 	case machines.HasCredentials(folder) && shareAddress.MatchString(folder):
@@ -66,17 +80,21 @@ func (m *Commands) inspectSetDestination(ctx context.Context, r runner.Request) 
 	case err == nil && shareAddress.MatchString(folder) && !isAllowed: // only now, because //mnt/nas is also a path
 		return m.inspectShare(ctx, r)
 	case asked.User != "" || asked.Password != "":
-		return runner.Failing(runner.Refuse(model.CodeInvalid, "Only an SMB share takes a user and a password.", "")), nil
+		return runner.Failing(runner.Refuse(model.CodeInvalid, "Only an SMB share or a bucket takes a user and a password.", "")), nil
 	}
 	return func(r runner.Request) (*runner.Plan, error) { return m.planAddDestination(r, proposed, reports) }, err
 }
 
 func (m *Commands) planAddDestination(r runner.Request, proposed backup.Query, reports []backup.Report) (*runner.Plan, error) {
 	asked, name := r.GetSetDestination(), proposed.Destination
-	folder := proposed.Defined.Folders[name]
+	folder := proposed.Defined.Place(name)
 	p := &runner.Plan{
 		Command: destinationLine(r), Action: fmt.Sprintf("define the backup destination %s as %s", name, folder),
 		Result: fmt.Sprintf("The backup destination %s is now %s.", name, folder),
+	}
+	kind := "folder"
+	if proposed.Defined.Folders[name] == "" {
+		kind = "bucket"
 	}
 	var usable, couldCreate bool
 	var creators []string
@@ -89,7 +107,7 @@ func (m *Commands) planAddDestination(r runner.Request, proposed backup.Query, r
 			usable, creators = true, append(creators, report.Host)
 		case c.Error != "":
 			obstacles[c.Error] = append(obstacles[c.Error], report.Host)
-			usable = usable || len(c.Files) > 0 // one that is full or read-only will do for a restore
+			usable = usable || len(c.Files) > 0 && asked.GetLockDays() == 0 // one that is full or read-only will do for a restore
 			couldCreate = couldCreate || c.Creatable
 		default:
 			usable = true
@@ -103,7 +121,7 @@ func (m *Commands) planAddDestination(r runner.Request, proposed backup.Query, r
 	case couldCreate:
 		return nil, runner.Refuse(model.CodeInvalid, folder+" does not exist. Holdfast can create it.", p.Command+" --create")
 	default:
-		return nil, runner.Refuse(model.CodeInvalid, "No host can use that folder."+p.Warning, "holdfast backups")
+		return nil, runner.Refuse(model.CodeInvalid, "No host can use that "+kind+"."+p.Warning, "holdfast backups")
 	}
 	if len(creators) > 0 {
 		p.Action += ", and create that folder on " + events.List(creators)
@@ -112,12 +130,12 @@ func (m *Commands) planAddDestination(r runner.Request, proposed backup.Query, r
 	if old := m.placeOf(name); old != "" && old != folder {
 		p.Warning += " The backups in " + old + " stay there, and are no longer listed or deleted."
 	}
-	return p, m.defineDestination(r, p, folder, nil)
+	return p, m.defineDestination(r, p, proposed.Defined.Folders[name], nil)
 }
 
-// placeOf returns the share of a pool-wide destination, or else its folder.
+// placeOf returns the share of a pool-wide destination, or else its folder or bucket.
 func (m *Commands) placeOf(name string) string {
-	return cmp.Or(machines.ReadShares(m.node)[name].Address, backup.ReadPoolWide(m.node).Folders[name])
+	return cmp.Or(machines.ReadShares(m.node)[name].Address, backup.ReadPoolWide(m.node).Place(name))
 }
 
 // inspectShare has all hosts try a share that they are to mount themselves.
@@ -186,10 +204,10 @@ func cannotStore(report backup.Report, destination string) string {
 }
 
 func (m *Commands) planRemoveDestination(r runner.Request) (*runner.Plan, error) {
-	name, folders := r.GetSetDestination().GetName(), backup.ReadPoolWide(m.node).Folders
-	if folders[name] == "" {
+	name, defined := r.GetSetDestination().GetName(), backup.ReadPoolWide(m.node)
+	if defined.Place(name) == "" {
 		return nil, runner.Refuse(model.CodeInvalid, fmt.Sprintf("The pool defines no destination %s.%s Only root can remove one from a host's %s.",
-			name, runner.Suggest(name, slices.Sorted(maps.Keys(folders))), node.ConfigFile), "holdfast backups")
+			name, runner.Suggest(name, defined.Names()), node.ConfigFile), "holdfast backups")
 	}
 	p := &runner.Plan{
 		Command: destinationLine(r), Action: "remove the backup destination " + name,
@@ -201,15 +219,21 @@ func (m *Commands) planRemoveDestination(r runner.Request) (*runner.Plan, error)
 	return p, m.defineDestination(r, p, "", nil)
 }
 
-// defineDestination has a plan write the folder of the request's destination, and its share if it has one. No folder removes it.
+// defineDestination has a plan write the folder of the request's destination, and its share if it has one.
 func (m *Commands) defineDestination(r runner.Request, p *runner.Plan, folder string, share *machines.Share) error {
 	name := r.GetSetDestination().GetName()
-	writeFolder := func() (model.Command, error) {
-		defined := backup.ReadPoolWide(m.node)
-		if defined.Folders[name] = folder; folder == "" {
-			delete(defined.Folders, name)
-		}
-		return m.node.Write(backup.PoolWideKey, defined), nil
+	incremental, err := m.chooseFormat(r.GetSetDestination(), p)
+	if err != nil {
+		return err
+	}
+	defined := func() backup.PoolWide {
+		all := backup.ReadPoolWide(m.node)
+		all.Define(name, folder, incremental)
+		return all
+	}
+	writes := []runner.Write{func() (model.Command, error) { return defined().WriteFolders(m.node), nil }}
+	if _, was := backup.ReadPoolWide(m.node).Incremental[name]; was || incremental != nil {
+		writes = append(writes, func() (model.Command, error) { return defined().WriteIncremental(m.node), nil })
 	}
 	writeShare := func() (model.Command, error) {
 		shares := machines.ReadShares(m.node)
@@ -218,8 +242,8 @@ func (m *Commands) defineDestination(r runner.Request, p *runner.Plan, folder st
 		}
 		return m.node.Write(machines.SharesKey, shares), nil
 	}
-	if _, wasShare := machines.ReadShares(m.node)[name]; share == nil && !wasShare {
-		return m.Rewrite(r, p, writeFolder)
+	if _, wasShare := machines.ReadShares(m.node)[name]; share != nil || wasShare {
+		writes = append(writes, writeShare)
 	}
-	return m.Rewrite(r, p, writeFolder, writeShare)
+	return m.Rewrite(r, p, writes...)
 }

@@ -20,7 +20,7 @@ import (
 
 // newFields are the commands and fields, such as "holdfast.v1.DoRequest.migrate", that the previous release lacks and must not ignore
 // when it is sent them. Empty the list after each release.
-var newFields = fieldNames{}
+var newFields = fieldNames{"holdfast.v1.DoRequest.add_backup_key"}
 
 // methodUnknownFields returns those of some fields that the member's schema lacks.
 const methodUnknownFields = "manage.unknown-fields"

@@ -35,12 +35,16 @@ const (
 const (
 	// DestinationsListProcedure is the fully-qualified name of the Destinations's List RPC.
 	DestinationsListProcedure = "/holdfast.v1.Destinations/List"
+	// DestinationsNewKeyProcedure is the fully-qualified name of the Destinations's NewKey RPC.
+	DestinationsNewKeyProcedure = "/holdfast.v1.Destinations/NewKey"
 )
 
 // DestinationsClient is a client for the holdfast.v1.Destinations service.
 type DestinationsClient interface {
-	// List returns the destinations, and the backups in those that are folders.
+	// List returns the destinations, and the backups in those that are folders or buckets.
 	List(context.Context, *connect.Request[v1.ListDestinationsRequest]) (*connect.Response[v1.ListDestinationsResponse], error)
+	// NewKey returns a random recovery key. The pool does not keep it: see AddBackupKey.
+	NewKey(context.Context, *connect.Request[v1.NewKeyRequest]) (*connect.Response[v1.NewKeyResponse], error)
 }
 
 // NewDestinationsClient constructs a client for the holdfast.v1.Destinations service. By default,
@@ -60,12 +64,19 @@ func NewDestinationsClient(httpClient connect.HTTPClient, baseURL string, opts .
 			connect.WithSchema(destinationsMethods.ByName("List")),
 			connect.WithClientOptions(opts...),
 		),
+		newKey: connect.NewClient[v1.NewKeyRequest, v1.NewKeyResponse](
+			httpClient,
+			baseURL+DestinationsNewKeyProcedure,
+			connect.WithSchema(destinationsMethods.ByName("NewKey")),
+			connect.WithClientOptions(opts...),
+		),
 	}
 }
 
 // destinationsClient implements DestinationsClient.
 type destinationsClient struct {
-	list *connect.Client[v1.ListDestinationsRequest, v1.ListDestinationsResponse]
+	list   *connect.Client[v1.ListDestinationsRequest, v1.ListDestinationsResponse]
+	newKey *connect.Client[v1.NewKeyRequest, v1.NewKeyResponse]
 }
 
 // List calls holdfast.v1.Destinations.List.
@@ -73,10 +84,17 @@ func (c *destinationsClient) List(ctx context.Context, req *connect.Request[v1.L
 	return c.list.CallUnary(ctx, req)
 }
 
+// NewKey calls holdfast.v1.Destinations.NewKey.
+func (c *destinationsClient) NewKey(ctx context.Context, req *connect.Request[v1.NewKeyRequest]) (*connect.Response[v1.NewKeyResponse], error) {
+	return c.newKey.CallUnary(ctx, req)
+}
+
 // DestinationsHandler is an implementation of the holdfast.v1.Destinations service.
 type DestinationsHandler interface {
-	// List returns the destinations, and the backups in those that are folders.
+	// List returns the destinations, and the backups in those that are folders or buckets.
 	List(context.Context, *connect.Request[v1.ListDestinationsRequest]) (*connect.Response[v1.ListDestinationsResponse], error)
+	// NewKey returns a random recovery key. The pool does not keep it: see AddBackupKey.
+	NewKey(context.Context, *connect.Request[v1.NewKeyRequest]) (*connect.Response[v1.NewKeyResponse], error)
 }
 
 // NewDestinationsHandler builds an HTTP handler from the service implementation. It returns the
@@ -92,10 +110,18 @@ func NewDestinationsHandler(svc DestinationsHandler, opts ...connect.HandlerOpti
 		connect.WithSchema(destinationsMethods.ByName("List")),
 		connect.WithHandlerOptions(opts...),
 	)
+	destinationsNewKeyHandler := connect.NewUnaryHandler(
+		DestinationsNewKeyProcedure,
+		svc.NewKey,
+		connect.WithSchema(destinationsMethods.ByName("NewKey")),
+		connect.WithHandlerOptions(opts...),
+	)
 	return "/holdfast.v1.Destinations/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case DestinationsListProcedure:
 			destinationsListHandler.ServeHTTP(w, r)
+		case DestinationsNewKeyProcedure:
+			destinationsNewKeyHandler.ServeHTTP(w, r)
 		default:
 			http.NotFound(w, r)
 		}
@@ -107,4 +133,8 @@ type UnimplementedDestinationsHandler struct{}
 
 func (UnimplementedDestinationsHandler) List(context.Context, *connect.Request[v1.ListDestinationsRequest]) (*connect.Response[v1.ListDestinationsResponse], error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("holdfast.v1.Destinations.List is not implemented"))
+}
+
+func (UnimplementedDestinationsHandler) NewKey(context.Context, *connect.Request[v1.NewKeyRequest]) (*connect.Response[v1.NewKeyResponse], error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("holdfast.v1.Destinations.NewKey is not implemented"))
 }

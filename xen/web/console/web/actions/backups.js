@@ -1,5 +1,7 @@
 // The actions on stored backups and their destinations.
 
+import { call } from "../core/api.js";
+import { download } from "../ui/parts.js";
 import { dryRun } from "./operation.js";
 import { discardField, newVM, newVMFields } from "./snapshots.js";
 
@@ -56,19 +58,67 @@ export const addDestination = (allowed) => ({
     { name: "destination", label: "Name", attributes: { required: true } },
     {
       name: "folder",
-      label: "Share or folder",
-      hint: `//SERVER/SHARE for SMB, or SERVER:/PATH for NFS.${allowed.length > 0 ? ` Or a folder in ${allowed.join(" or ")}.` : ""}`,
+      label: "Share, bucket or folder",
+      hint: `//SERVER/SHARE for SMB, SERVER:/PATH for NFS, or https://SERVER/BUCKET for S3.${
+        allowed.length > 0 ? ` Or a folder in ${allowed.join(" or ")}.` : ""
+      }`,
       attributes: { required: true },
     },
-    { name: "user", label: "SMB user", attributes: { "data-half": true } },
-    { name: "password", label: "SMB password", type: "password", attributes: { "data-half": true } },
+    { name: "user", label: "SMB user or access key", attributes: { "data-half": true } },
+    { name: "password", label: "Password or secret", type: "password", attributes: { "data-half": true } },
+    {
+      name: "format",
+      label: "Format",
+      options: [
+        ["", "Automatic"],
+        ["incremental", "Incremental and encrypted"],
+        ["tar", "Full tar files"],
+      ],
+      attributes: { "data-half": true },
+    },
+    { name: "lock", label: "Days of S3 Object Lock", type: "number", attributes: { min: 0, "data-half": true } },
     { name: "create", label: "Create the folder if it is missing", type: "checkbox", attributes: { checked: true } },
   ],
-  check: ({ destination, folder, user = "", password, create }) =>
+  check: ({ destination, folder, user = "", password, format, lock, create }) =>
     dryRun({
-      setDestination: { name: destination.trim(), folder: folder.trim(), user: user.trim(), password, createFolder: Boolean(create) },
+      setDestination: {
+        name: destination.trim(),
+        folder: folder.trim(),
+        user: user.trim(),
+        password,
+        format,
+        lockDays: lock ? Number(lock) : undefined,
+        createFolder: Boolean(create),
+      },
     }),
 });
+
+/** @type {(pool: string) => Action} */
+export const createKey = (pool) => ({
+  id: "create-key",
+  title: "Create a recovery key",
+  verb: "Download",
+  role: "admin",
+  check: async () => ({
+    phase: "ready",
+    text: "The key encrypts incremental backups. If the pool is lost, nobody can restore them without it.",
+    async run() {
+      const name = `holdfast-${pool || "pool"}.key`;
+      download(name, (await call("Destinations/NewKey", {})).file);
+      return { phase: "done", text: `The browser saves it as ${name}. Store a copy away from this site, and then choose Add key.` };
+    },
+  }),
+});
+
+/** @type {Action} */
+export const addKey = {
+  command: "add_backup_key",
+  title: "Add a recovery key",
+  verb: "Add",
+  intro: "The first key encrypts this pool's backups. Add another pool's key to restore its backups.",
+  fields: [{ name: "key", label: "Text of the saved file", type: "lines", attributes: { required: true, autocomplete: "off" } }],
+  check: ({ key }) => dryRun({ addBackupKey: { key } }),
+};
 
 /** @type {(name: string) => Action} */
 export const removeDestination = (name) => ({

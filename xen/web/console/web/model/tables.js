@@ -26,6 +26,7 @@ export const commandRoles = /** @type {const} */ ({
   store_backup: "operator",
   restore_backup: "admin",
   set_destination: "admin",
+  add_backup_key: "admin",
   take_snapshot: "operator",
   delete_snapshot: "admin",
   revert_snapshot: "admin",

@@ -1,6 +1,6 @@
 // The backup jobs, and the backups in each destination, including those of VMs that the pool no longer has.
 
-import { addDestination, removeDestination, restoreAsNew, restoreInPlace, storeBackup } from "../actions/backups.js";
+import { addDestination, addKey, createKey, removeDestination, restoreAsNew, restoreInPlace, storeBackup } from "../actions/backups.js";
 import { actionButton } from "../actions/dialog.js";
 import { call } from "../core/api.js";
 import { h } from "../core/dom.js";
@@ -22,7 +22,7 @@ export function backupsPage({ status, operations }, vm) {
   // Every host reads its folders for this list, so it is loaded seldom, unless an operation has ended.
   const ended = operations.filter(({ state }) => state !== "RUNNING").map(({ id }) => id);
   const listing = resource(`backups ${vm}`, `${every(30)} ${ended}`, () => call("Destinations/List", { vm }));
-  const { destinations = [], allowedFolders } = listing.data ?? {};
+  const { destinations = [], allowedFolders, keys } = listing.data ?? {};
   const vms = status.vms.filter(({ name, sharedDisk }) => !sharedDisk && (!vm || name === vm));
   const cards = destinations.map((destination) => destinationCard(destination, vms));
   const title = vm ? `Backups of ${vm}` : "Backups";
@@ -38,15 +38,38 @@ export function backupsPage({ status, operations }, vm) {
       ),
       vms.length > 0 && jobsCard(vms, status),
       loaded(listing, () => (cards.length > 0 ? cards : empty("No destinations", "Add a share of a NAS, or a folder on another disk."))),
+      keys && !vm && keysCard(keys, status.pool),
     ],
   };
+}
+
+/**
+ * @param {string[]} keys their fingerprints
+ * @param {string} pool its name
+ */
+function keysCard([first, ...others], pool) {
+  const use = first ? `Incremental backups need the key ${first}.` : "Incremental, encrypted backups need a key. Create one, save it, and add it.";
+  return card(
+    "Recovery key",
+    [!first && actionButton(createKey(pool), "Create key", quiet), actionButton(addKey, "Add key", quiet)],
+    h("p.muted", null, use, others.length > 0 && ` The pool also has ${list(others)}.`),
+  );
+}
+
+/** @param {API.Destination} destination */
+function describeFormat({ incremental, lockDays, poolWide }) {
+  if (incremental) return `Backups are incremental and encrypted${lockDays > 0 ? `, and locked for ${lockDays} days` : ""}.`;
+  return poolWide && "Backups are full, unencrypted tar files. To send only changes, and encrypt them, add it again as incremental.";
 }
 
 /**
  * @param {API.Destination} destination
  * @param {API.VM[]} vms that can be restored in place
  */
-function destinationCard({ name, folder, share, poolWide, backups, errors, unavailable }, vms) {
+function destinationCard(destination, vms) {
+  const { name, share, poolWide, backups, errors, unavailable } = destination;
+  const folder = destination.folder || destination.bucket;
+  const format = describeFormat(destination);
   const rows = backups.map((backup) => {
     const exists = vms.some((vm) => vm.name === backup.vm);
     const owner = exists ? vmLink(backup.vm) : [backup.vm, h("p.sub", null, "Not in the pool")];
@@ -62,6 +85,7 @@ function destinationCard({ name, folder, share, poolWide, backups, errors, unava
     name,
     poolWide ? actionButton(removeDestination(name), "Remove", quiet) : h("span.muted", null, "Defined in holdfast.toml"),
     h("p.muted", null, share ? `${share}, mounted at ${folder}` : folder || "A command stores these backups, so they cannot be listed."),
+    format && h("p.muted", null, format),
     Object.entries(errors).map(([host, error]) => notice("warn", `Not available on ${host}: ${error}`)),
     rows.length > 0 && table(`Backups in ${name}`, ["VM", "Taken", "File", "Size", "Seen by", ""], rows),
     rows.length === 0 && folder && !unavailable && empty("No backups found"),
