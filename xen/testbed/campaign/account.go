@@ -65,7 +65,7 @@ func (w *world) account(c *command) (ended func(), err error) {
 	case "declare-dead":
 		return w.accountOverride(c, w.named(name))
 	case "set":
-		if slices.Contains(c.args, "backup-to="+backupDestination) {
+		if slices.Contains(c.args, "backup-to="+backupDestination) || slices.Contains(c.args, "backup-to="+incrementalDestination) {
 			w.watchBackups()
 		}
 		if value, is := strings.CutPrefix(c.args[len(c.args)-1], "snapshot-expiry="); is {

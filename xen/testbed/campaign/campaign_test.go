@@ -73,6 +73,18 @@ func TestSampleOfSlowDisks(t *testing.T) {
 	}
 }
 
+func TestSampleOfIncrementalBackups(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it is for the run without the race detector")
+	}
+	for _, seed := range []uint64{1204, 1207, 1222} {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			result := passes(t, campaign.Draw(seed), fmt.Sprintf("holdfast campaign show %d --backend daemon", seed))
+			require.NotZero(t, result.Marks["incremental-backup"])
+		})
+	}
+}
+
 func TestSampleOfHoles(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it is for the run without the race detector")
@@ -139,6 +151,7 @@ var unplanned = map[string]string{
 	"screen serial":                       "they pass keys to a guest, and its output back",
 	"at":                                  "it holds a daemon at a stage, for fault injection",
 	"host-add-key":                        "it changes only a file of root on one machine",
+	"backup-key-create export-backup":     "they need no pool",
 	"read-export":                         "only the daemon runs it, and it writes only the files that it is handed",
 }
 

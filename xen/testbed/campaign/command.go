@@ -171,6 +171,8 @@ func (w *world) expand(at *machine, word string) (string, error) {
 		return strings.TrimSuffix(word, suffix) + "iso", nil
 	case suffix == "toml":
 		return w.policyFile(word)
+	case word == "pool.key":
+		return w.keyFile()
 	case suffix == "folder":
 		return w.prepareDestination(strings.TrimSuffix(word, ".folder"))
 	case suffix == "backup":

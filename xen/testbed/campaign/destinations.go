@@ -30,6 +30,11 @@ func (w *world) prepareDestination(name string) (string, error) {
 // manualBackups returns the paths of a VM's, the oldest first. destination is a pattern.
 func (w *world) manualBackups(destination, vm string) []string {
 	paths, _ := filepath.Glob(w.backupPath(destination, vm+"-????????T*"+manualInfix+"*.tar")) // an invalid name has none
+	for path, e := range w.incrementalBackups(destination) {
+		if e.VM == vm && e.Manual {
+			paths = append(paths, path)
+		}
+	}
 	slices.SortFunc(paths, func(a, b string) int { return strings.Compare(filepath.Base(a), filepath.Base(b)) })
 	return paths
 }
@@ -45,11 +50,18 @@ func (w *world) newestBackup(vm string) (string, error) {
 
 // readBackup returns the disks and the instant of a backup, and demands that it is complete.
 func (w *world) readBackup(path string) (s diskState, instant time.Time) {
-	data, err := os.ReadFile(path)
-	var backup *archive.Reader
-	if err == nil {
-		backup, err = archive.NewReader(bytes.NewReader(data))
+	data, err := w.tarOf(path)
+	if err != nil {
+		w.violate(RuleStale, "%s is no complete backup: %v", path, err)
+		return nil, instant
 	}
+	s, manifest := w.decodeBackup(path, data)
+	return s, manifest.Time
+}
+
+// decodeBackup is readBackup for the content of a tar file.
+func (w *world) decodeBackup(path string, data []byte) (s diskState, manifest archive.Manifest) {
+	backup, err := archive.NewReader(bytes.NewReader(data))
 	var disks [][]byte
 	if err == nil {
 		for _, d := range backup.Manifest.Disks {
@@ -59,14 +71,14 @@ func (w *world) readBackup(path string) (s diskState, instant time.Time) {
 	}
 	if err != nil {
 		w.violate(RuleStale, "%s is no complete backup: %v", path, err)
-		return nil, instant
+		return nil, manifest
 	}
 	w.checkListedAsLost(path, &backup.Manifest)
 	s = diskState{}
 	for i, d := range backup.Manifest.Disks {
 		s[d.Name] = w.decodeDisk(path, d.Name, disks[i])
 	}
-	return s, backup.Manifest.Time
+	return s, backup.Manifest
 }
 
 // effectOfStoredBackup demands a new file with an instant of the VM.
@@ -89,11 +101,13 @@ func (w *world) effectOfStoredBackup(op *operation) func() bool {
 	}
 }
 
-// checkStoredBackups demands that neither retention nor the removal of a destination has deleted one.
+// checkStoredBackups demands that neither retention nor the removal of a destination has deleted one, or a piece of one.
 func (w *world) checkStoredBackups() {
 	for _, path := range w.storedBackups {
-		if !exists(path) {
+		if !w.backupExists(path) {
 			w.violate(RuleLost, "the backup %s was deleted", path)
+		} else if _, err := w.tarOf(path); err != nil {
+			w.violate(RuleLost, "the backup %s has lost data: %v", path, err)
 		}
 	}
 }

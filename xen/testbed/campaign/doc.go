@@ -139,7 +139,8 @@
 // b.former is the name that b had before it was reinstalled, and @FILE is the path of a file. A FILE is a volume, db.volume for the one
 // that db was defined with, or a path such as copies--db--data in the folder for copies. db.operation is the ID of the newest
 // operation on db. os.image is the name os.iso of one of the pool's images, whereas os.iso is the path of a file. db.snapshot and
-// db.backup are the newest snapshot and stored backup of db, and vault.folder is a folder for the destination vault.
+// db.backup are the newest snapshot and stored backup of db, vault.folder is a folder for the destination vault, and
+// pool.key is the file of a recovery key.
 //
 //	wait TIME, finish, interrupt      let time pass; wait for the commands in the background; press Ctrl-C in them
 //	latency TIME TIME                 that of links, and of disks

@@ -83,6 +83,9 @@ func Draw(seed uint64) *Plan {
 	if hasSlowDisks(seed) {
 		a.slowDisks(seed)
 	}
+	if hasIncremental(seed) && !shared {
+		a.scheduleIncremental()
+	}
 	a.risk = pick(a, 0.15, 0.35, 0.6)
 	kinds, count := a.drawEpisodes(), episodesPerPlan
 	if shared {
@@ -107,6 +110,9 @@ func Draw(seed uint64) *Plan {
 		} else {
 			a.episode(pick(a, kinds...))
 		}
+	}
+	if hasIncremental(seed) && !shared && !a.rots {
+		a.episode(backUpChanges)
 	}
 	if a.rots && a.chance(0.5) {
 		a.episode(rotNearPowerCut)

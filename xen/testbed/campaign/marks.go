@@ -25,6 +25,7 @@ const (
 	markRevertWithRecovery  = "revert-with-recovery-copy"
 	markDiscardPresent      = "discard-present"
 	markStoredBackup        = "backup-to-destination"
+	markIncremental         = "incremental-backup"
 	markRestoreInPlace      = "restore-from-destination-in-place"
 	markRestoreAsNew        = "restore-from-destination-as-new"
 	markCloneOfVM           = "clone-of-vm"
@@ -61,6 +62,7 @@ var marks = []reports.MarkCount{
 	{Name: markRevertWithRecovery, Text: "The disks of a VM with a recovery copy were replaced."},
 	{Name: markDiscardPresent, Text: "A VM's disks were replaced without being kept."},
 	{Name: markStoredBackup, Text: "A backup was stored in a destination on request."},
+	{Name: markIncremental, Text: "An incremental backup has built on an earlier one, and was checked."},
 	{Name: markRestoreInPlace, Text: "A VM's disks were replaced with a stored backup."},
 	{Name: markRestoreAsNew, Text: "A new VM booted from a stored backup."},
 	{Name: markCloneOfVM, Text: "A clone of a VM's present disks booted."},
@@ -161,6 +163,9 @@ func (w *world) markAtEnd() {
 	}
 	for _, s := range w.snapshots {
 		w.markIf(s.promised && len(s.deletions) == 0 && !s.destroyed && !slices.ContainsFunc(w.machines, s.isOn), markExpired)
+	}
+	for _, e := range w.incrementalBackups("*") {
+		w.markIf(e.Generation > 1, markIncremental)
 	}
 	for range w.storedBackups {
 		w.mark(markStoredBackup)

@@ -44,6 +44,7 @@ var needs = map[planted.Bug]string{
 	planted.DaemonSkipsChecksums:      rotBeforeMove,
 	planted.DaemonIgnoresDamage:       rotBeforeMove,
 	planted.DaemonBreaksBeforeMake:    rotBeforeMove,
+	planted.DaemonForgetsChange:       " backup-key ",
 	planted.DaemonDropsHints:          rotNearPowerCut,
 }
 
@@ -67,6 +68,9 @@ func TestPlantedBugs(t *testing.T) {
 	table := "\n| bug in the daemon | breaks | random plans report | seeds |\n|---|---|---|---|\n"
 	for _, bug := range planted.InDaemon() {
 		rule := violates[bug.Rules()[0]]
+		if bug == planted.DaemonForgetsChange { // it spoils a backup, and no copy
+			rule = campaign.RuleStale
+		}
 		if rule == "" || only != "" && !slices.Contains(strings.Split(only, ","), bug.String()) {
 			continue
 		}
@@ -96,7 +100,11 @@ func hunt(t *testing.T, bug planted.Bug, rule string) uint64 {
 	if bug == planted.DaemonIgnoresProgress || bug == planted.DaemonIgnoresLateWrites {
 		seeds = divergenceSeeds
 	}
-	for seed := uint64(1); seed <= seeds; seed++ {
+	first := uint64(1)
+	if bug == planted.DaemonForgetsChange {
+		first, seeds = campaign.FirstIncrementalSeed, campaign.FirstIncrementalSeed+plantedSeeds
+	}
+	for seed := first; seed <= seeds; seed++ {
 		if !needed.MatchString(campaign.Draw(seed).String()) {
 			continue
 		}

@@ -1,7 +1,6 @@
 package campaign
 
 import (
-	"bytes"
 	"maps"
 	"os"
 	"path/filepath"
@@ -10,7 +9,6 @@ import (
 	"time"
 
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/disk/archive"
 )
 
 const (
@@ -75,7 +73,15 @@ func (w *world) checkBackups() {
 		count[path[strings.LastIndex(path, "-"):]]++
 		if !b.seen[path] {
 			b.seen[path] = true
-			w.checkBackup(path)
+			data, _ := os.ReadFile(path) // or it is no complete backup
+			w.checkBackup(path, data)
+		}
+	}
+	pieces := w.incrementalBackups(incrementalDestination)
+	for _, path := range slices.Sorted(maps.Keys(pieces)) {
+		if e := pieces[path]; !e.Manual {
+			count[e.ID]++
+			w.checkIncremental(path)
 		}
 	}
 	for id, most := range b.most {
@@ -88,24 +94,28 @@ func (w *world) checkBackups() {
 	}
 }
 
-func (w *world) checkBackup(path string) {
-	data, err := os.ReadFile(path)
-	var backup *archive.Reader
-	if err == nil {
-		backup, err = archive.NewReader(bytes.NewReader(data))
+// checkIncremental checks a new backup, and that an earlier one has kept its pieces.
+func (w *world) checkIncremental(path string) {
+	data, err := w.tarOf(path)
+	switch {
+	case !w.backupExists(path): // it was pruned meanwhile
+	case err != nil:
+		w.violate(RuleLost, "%s cannot be restored: %v", filepath.Base(path), err)
+	case !w.scheduled.seen[path]:
+		w.scheduled.seen[path] = true
+		w.checkBackup(path, data)
 	}
-	if err == nil {
-		err = backup.Extract(func(int, []byte, int64) error { return nil })
-	}
-	if err != nil {
-		w.violate(RuleStale, "%s is no complete backup: %v", filepath.Base(path), err)
+}
+
+func (w *world) checkBackup(path string, data []byte) {
+	state, manifest := w.decodeBackup(path, data)
+	if state == nil {
 		return
 	}
-	v, instant, found := w.vm(backup.Manifest.VM), backup.Manifest.Time, writes{}
+	v, instant, found := w.vm(manifest.VM), manifest.Time, writes{}
 	w.scheduled.newest[v.name] = instant
-	w.readBackup(path) // for its check of each block
 	w.scan(data, found)
-	maps.Copy(found, w.checkListedAsLost(path, &backup.Manifest))
+	maps.Copy(found, w.checkListedAsLost(path, &manifest))
 	for _, p := range slices.Backward(w.scheduled.promises[v.name]) {
 		if !p.at.Before(instant) {
 			continue
@@ -124,6 +134,9 @@ func (w *world) checkBackup(path string) {
 func (w *world) demandBackups(s *v1.StatusResponse) {
 	since := time.Now()
 	for _, v := range s.Vms {
+		if damage := v.Backups.GetDamage(); len(damage) > 0 {
+			w.violate(RuleUntrue, "%s is said to have damaged backups: %v", v.Name, damage)
+		}
 		if v.Backups.GetTo() == "" || w.poll(backupTime, func() bool { return w.scheduled.newest[v.Name].After(since) }) {
 			continue
 		}
