@@ -51,6 +51,7 @@ func BenchmarkCost(b *testing.B) {
 	b.Run("cold", func(b *testing.B) { measureDisk(b, *coldGiB<<30, false) })
 	b.Run("site", measureSite)
 	b.Run("size", measureSize)
+	b.Run("incremental", measureIncremental)
 	b.Run("memory", measureMemory)
 }
 

@@ -46,6 +46,7 @@ const (
 func addSizeSettings(cfg *daemon.Config) {
 	if folder := os.Getenv(backupsVariable); folder != "" {
 		cfg.Backups = member.Destinations{"nas": {Folder: folder}}
+		cfg.BackupRoots = []string{folder}
 	}
 	cfg.Boot = cmp.Or(os.Getenv(bootVariable), cfg.Boot)
 	round, _ := time.ParseDuration(os.Getenv(scrubVariable)) // empty: the default
@@ -257,9 +258,13 @@ func (p *sizedPool) do(r *v1.DoRequest) {
 			return true
 		})
 	}
+	p.doAt(p.A, r)
+}
+
+func (p *sizedPool) doAt(m *daemontest.Member, r *v1.DoRequest) {
 	r.OrderId = strconv.FormatInt(time.Now().UnixNano(), 36)
 	for {
-		answer, err := daemontest.Client(p.A.Socket).Do(p.Context(), connect.NewRequest(r))
+		answer, err := daemontest.Client(m.Socket).Do(p.Context(), connect.NewRequest(r))
 		require.NoError(p, err)
 		if answer.Msg.State != v1.DoResponse_ACCEPTED {
 			require.Equal(p, v1.DoResponse_DONE, answer.Msg.State, answer.Msg.Text)
