@@ -141,8 +141,8 @@ func (c *Copy) ScrubExtent(x uint32, store bool) error {
 
 // Inspection describes the blocks of an extent, so that they can be compared with those of another copy.
 type Inspection struct {
-	// Sums has a sum of what the medium has in each block, which is 0 for zeros. It is nil for a hole.
-	Sums []sums.Sum `json:"sums,omitempty"`
+	// Sums has 32 bits of the Fingerprint of what the medium has in each block, and 0 for zeros. It is nil for a hole.
+	Sums []uint32 `json:"sums,omitempty"`
 	// Bad has the indexes of the blocks that are corrupt or unreadable.
 	Bad []int `json:"bad,omitempty"`
 }
@@ -166,10 +166,10 @@ func (c *Copy) InspectExtent(x uint32, store bool) (found Inspection, err error)
 	if err := c.scrubRead(r, err, store); err != nil {
 		return found, err
 	}
-	found.Sums = make([]sums.Sum, len(r.known))
+	found.Sums = make([]uint32, len(r.known))
 	for i := range found.Sums {
 		if data := r.block(i); !device.IsBlank(data) {
-			found.Sums[i] = sums.Of(data)
+			found.Sums[i] = uint32(Fingerprint(data))
 		}
 	}
 	return found, nil

@@ -25,7 +25,7 @@ type suspect struct {
 
 // observation is what the two copies in sync have said about a block.
 type observation struct {
-	sums     [2]sums.Sum
+	sums     [2]uint32
 	rewrites [2]int
 }
 
