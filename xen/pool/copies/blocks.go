@@ -2,6 +2,8 @@ package copies
 
 import (
 	"context"
+	"errors"
+	"fmt"
 
 	"holdfast/engine/model"
 	"holdfast/xen/pool/cluster"
@@ -12,7 +14,11 @@ const methodBlocks = "copy-blocks"
 
 // FetchBlocks implements volume.Config.FetchBlocks.
 func (k *Keeper) FetchBlocks(ctx context.Context, host model.NodeID, q *volume.BlockRequest) (*volume.BlockReply, error) {
-	return cluster.Ask[volume.BlockRequest, volume.BlockReply](ctx, k.cfg.Cluster, host, methodBlocks, q, 0)
+	reply, err := cluster.Ask[volume.BlockRequest, volume.BlockReply](ctx, k.cfg.Cluster, host, methodBlocks, q, 0)
+	if err != nil && host != k.node.Self() && !errors.As(err, new(cluster.MethodError)) {
+		return nil, fmt.Errorf("%w: %w", volume.ErrNoAnswer, err)
+	}
+	return reply, err
 }
 
 func (k *Keeper) answerBlocks(ctx context.Context, _ model.NodeID, q *volume.BlockRequest) (*volume.BlockReply, error) {

@@ -1,6 +1,7 @@
 package volume
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -71,6 +72,11 @@ func (s *salvager) ReadAt(b []byte, at int64) (int, error) {
 	}
 	var noted []*badBlock
 	for in := 0; in < len(b); in += sums.Block {
+		select {
+		case <-s.abandoned: // a guest's write may be waiting, and each bad sector takes seconds
+			return 0, context.Canceled
+		default:
+		}
 		position := at + int64(in)
 		data, remains, err := s.Salvage(position / sums.Block)
 		if err != nil {

@@ -2,6 +2,7 @@ package volume
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -19,6 +20,9 @@ import (
 // repairPatience is how long a reader waits for a bad block that is neither found nor lost.
 const repairPatience = 30 * time.Second
 
+// ErrNoAnswer is wrapped by Config.FetchBlocks if the call or its result did not arrive.
+var ErrNoAnswer = errors.New("the host did not answer")
+
 // undecidedError is disk.ErrWrong for a bad block that is neither found nor lost.
 type undecidedError string
 
@@ -30,6 +34,7 @@ type holders struct {
 	reachable model.NodeSet
 	inSync    model.NodeSet
 	copies    model.NodeSet // must say that they lack a block
+	awaited   model.NodeSet // must answer
 	absent    model.NodeSet // are unreachable, and may have it
 }
 
@@ -42,14 +47,14 @@ func (v *Volume) holders() (h holders, err error) {
 		if c.Level == model.LevelNone { // the operator has given up the second copy
 			h.copies = others & model.NodeSet(0).With(c.Recovery)
 		} else {
-			h.copies, h.absent = others&c.Homes.With(c.Recovery), others&^heard
+			h.copies, h.awaited, h.absent = others&c.Homes.With(c.Recovery), others, others&^heard
 		}
 	})
 	return h, err
 }
 
 // answers is what the hosts that lack a block have said about it.
-type answers struct{ bad, different model.NodeSet }
+type answers struct{ bad, different, unheard model.NodeSet }
 
 // searchPatiently returns nil once each of some blocks is found or lost.
 func (s *salvager) searchPatiently(blocks []*badBlock) error {
@@ -114,13 +119,24 @@ func (s *salvager) search(blocks []*badBlock) map[*badBlock]answers {
 		for host := range hosts.All() {
 			wanted := slices.DeleteFunc(slices.Clone(blocks), func(b *badBlock) bool { return b.data != nil })
 			for batch := range slices.Chunk(wanted, blocksPerRequest) {
-				if s.ask(host, h, batch, missing) != nil {
+				if err := s.ask(host, h, batch, missing); err != nil {
+					noteUnheard(missing, host, err)
 					break // most hosts have no copy
 				}
 			}
 		}
 	}
 	return missing
+}
+
+// noteUnheard keeps a call that got no answer from counting as a host that has nothing.
+func noteUnheard(missing map[*badBlock]answers, host model.NodeID, err error) {
+	if errors.Is(err, ErrNoAnswer) {
+		for b, said := range missing {
+			said.unheard = said.unheard.With(host)
+			missing[b] = said
+		}
+	}
 }
 
 // ask gives some blocks the data that a host has for them, or else adds its answer to missing.
@@ -166,10 +182,10 @@ func (s *salvager) ask(host model.NodeID, h holders, blocks []*badBlock, missing
 // checkLost returns why a block that a search has not found cannot be called lost, or nil.
 func (s *salvager) checkLost(b *badBlock, said answers, h holders) error {
 	v := s.reader.v
-	silent := h.absent | h.copies&^(said.bad|said.different)
-	// Unless the guest has written there since, such a copy has the right data, and only the checksum does not prove that.
+	silent := h.absent | h.copies&^(said.bad|said.different) | h.awaited&said.unheard
+	// Such a copy may have the right data, and only the checksum does not prove that. If the guest has written there, a retry succeeds.
 	unproven := said.different & h.inSync
-	if silent.Empty() && (unproven.Empty() || !s.untouched(b.at(), sums.Block)) {
+	if silent.Empty() && unproven.Empty() {
 		return nil
 	}
 	var text string
