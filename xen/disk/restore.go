@@ -191,19 +191,26 @@ func BeginRestore(p Place, id string) error {
 	return p.renameIfExists(filepath.Join(p.Folder, stagedPrefix+id+sumsSuffix), restoredSumsFile)
 }
 
+// FindStage fails unless a stage is waiting for BeginRestore, or has been taken by it.
+func (p Place) FindStage(id string) (waiting bool, err error) {
+	if _, err = os.Stat(p.stagePath(id)); !errors.Is(err, fs.ErrNotExist) {
+		return err == nil, err
+	}
+	if _, err = os.Stat(p.begunPath(id)); errors.Is(err, fs.ErrNotExist) {
+		return false, errors.New("the staged backup is gone, so the restore has to be repeated")
+	}
+	return false, err
+}
+
+func (p Place) begunPath(id string) string {
+	return filepath.Join(p.Folder, stagedPrefix+id+begunSuffix)
+}
+
 func (p Place) takeStage(id string) error {
-	begun := filepath.Join(p.Folder, stagedPrefix+id+begunSuffix)
-	_, err := os.Stat(p.stagePath(id))
-	if errors.Is(err, fs.ErrNotExist) {
-		if _, err = os.Stat(begun); errors.Is(err, fs.ErrNotExist) {
-			return errors.New("the staged backup is gone, so the restore has to be repeated")
-		}
+	if waiting, err := p.FindStage(id); !waiting {
 		return err
 	}
-	if err != nil {
-		return err
-	}
-	if err := errors.Join(p.removeDurably(restoredSumsFile), p.devices().WriteFile(begun, nil)); err != nil {
+	if err := errors.Join(p.removeDurably(restoredSumsFile), p.devices().WriteFile(p.begunPath(id), nil)); err != nil {
 		return err
 	}
 	return p.renameIfExists(p.stagePath(id), writingFile)

@@ -279,7 +279,7 @@ func (g *offlineGuard) takeBaseline(gen model.Gen) {
 		if gone = b == nil && o.isGone(&r, err); !gone || !restores {
 			return err
 		}
-		if notRemade = o.admitRestored(r); notRemade == nil {
+		if notRemade = o.admitRestored(r, kept.Restore); notRemade == nil {
 			notRemade = o.takeStage(permit, kept.Restore)
 		}
 		if notRemade != nil {

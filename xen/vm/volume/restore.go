@@ -125,7 +125,7 @@ func (g *offlineGuard) advanceRestore(c *pool.Config) bool {
 	percent := r.percent
 	permit, role := v.restorePermit(kept), v.role()
 	g.run(func(ctx context.Context, o *opener) error {
-		if err := o.admitRestored(role); err != nil {
+		if err := o.admitRestored(role, kept.Restore); err != nil {
 			return err
 		}
 		return o.restore(ctx, permit, kept.Restore, percent)

@@ -57,8 +57,11 @@ func (o *opener) isLostImport(path string) bool {
 }
 
 // admitRestored is admitChosen for a restore that the pool has decided. It makes whatever has gone of the copy, and may be repeated.
-func (o *opener) admitRestored(r role) error {
+func (o *opener) admitRestored(r role, id string) error {
 	if err := o.place.CheckMounted(); err != nil {
+		return err
+	}
+	if _, err := o.place.FindStage(id); err != nil { // or empty files would pass for the copy
 		return err
 	}
 	if err := o.remakeImports(&r); err != nil {

@@ -245,8 +245,12 @@ func (m *Commands) checkCopyToReplace(p *runner.Plan, with *replacement) error {
 
 // refuseToKeep refuses a replacement that is to keep this host's copy, whose state is given as a predicate.
 func (m *Commands) refuseToKeep(p *runner.Plan, state string) error {
-	text := fmt.Sprintf("The copy of %s on %s %s, so it cannot be kept as a snapshot. To give up the present data, add --discard-present.",
-		p.VM, m.node.SelfName(), state)
+	text := fmt.Sprintf("The copy of %s on %s %s, so it cannot be kept as a snapshot.", p.VM, m.node.SelfName(), state)
+	c := m.node.Pool().VM(p.EngineCommand.VM)
+	if other := m.UsableInSync(&c).Without(m.node.Self()); !other.Empty() {
+		text += fmt.Sprintf(" The one on %s may be intact: to keep it, run this command there.", m.node.MemberName(other.First()))
+	}
+	text += " To give up the present data on all hosts, add --discard-present."
 	return runner.Refuse(model.CodeInvalid, text, api.Command("status", p.VM))
 }
 
