@@ -67,13 +67,13 @@ func (x *Index) scan(ctx context.Context, size int64) error {
 		}
 		position, _ := file.Seek(0, io.SeekCurrent) // that cannot fail
 		if h.Name == checksumName && position == size-trailerSize+sector {
-			return nil
+			return x.Manifest.validateLost()
 		}
 		disk, offset, valid := x.Manifest.locate(h)
 		if !valid {
 			return fmt.Errorf("%w: its member %q of %d bytes belongs to no disk", ErrDamaged, h.Name, h.Size)
 		}
-		if h.Size > 0 {
+		if x.Manifest.noteLost(h, disk, offset); h.Size > 0 {
 			x.runs[disk] = appendMember(x.runs[disk], run{offset: offset, position: position, memberBytes: h.Size, members: 1})
 		}
 	}

@@ -1,8 +1,10 @@
 package archive
 
 import (
+	"archive/tar"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -50,6 +52,19 @@ func DescribeLost(lost []Lost) string {
 // DescribeRange is DescribeLost for any bytes of a disk.
 func DescribeRange(disk string, offset, size int64) string {
 	return DescribeLost([]Lost{{Disk: disk, Sector: offset / sector, Sectors: (size + sector - 1) / sector}})
+}
+
+// Overlaps reports whether the range has any of some bytes of a disk.
+func (l Lost) Overlaps(disk string, offset, size int64) bool {
+	return l.Disk == disk && l.Sector*sector < offset+size && offset < (l.Sector+l.Sectors)*sector
+}
+
+// noteLost adds the range for which a member stands, if it does. validateLost refuses too many, or an invalid one.
+func (m *Manifest) noteLost(h *tar.Header, disk int, offset int64) {
+	if h.Uname == lostOwner && len(m.Lost) <= MaxLost {
+		sectors, _ := strconv.ParseInt(h.Gname, 10, 64)
+		m.Lost = append(m.Lost, Lost{Disk: m.Disks[disk].Name, Sector: offset / sector, Sectors: sectors})
+	}
 }
 
 func (m *Manifest) validateLost() error {

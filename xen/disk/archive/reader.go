@@ -101,10 +101,7 @@ func (r *Reader) Extract(write func(disk int, b []byte, offset int64) error) err
 		if !valid {
 			return r.damaged(fmt.Errorf("its member %q of %d bytes belongs to no disk", h.Name, h.Size))
 		}
-		if h.Uname == lostOwner && len(r.Manifest.Lost) <= MaxLost { // verify refuses any more, or an invalid one
-			sectors, _ := strconv.ParseInt(h.Gname, 10, 64)
-			r.Manifest.Lost = append(r.Manifest.Lost, Lost{Disk: r.Manifest.Disks[disk].Name, Sector: offset / sector, Sectors: sectors})
-		}
+		r.Manifest.noteLost(h, disk, offset)
 		if size := min(h.Size, 1<<20); size > int64(len(buffer)) {
 			buffer = make([]byte, size)
 		}

@@ -249,10 +249,7 @@ func (w *Writer) compare(ctx context.Context, disk int, d archive.Disk, first in
 
 // wasLost reports whether the parent has zeros in a piece in place of data that no copy had.
 func (w *Writer) wasLost(disk string, offset int64) bool {
-	const sector = 512
-	return slices.ContainsFunc(w.parent.manifest.Lost, func(l archive.Lost) bool {
-		return l.Disk == disk && l.Sector*sector < offset+PieceBytes && offset < (l.Sector+l.Sectors)*sector
-	})
+	return slices.ContainsFunc(w.parent.manifest.Lost, func(l archive.Lost) bool { return l.Overlaps(disk, offset, PieceBytes) })
 }
 
 func (w *Writer) readPiece(disk int, offset int64, into []byte) error {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -84,7 +85,11 @@ func (e *exports) read(disk int, offset int64, length int) ([]byte, error) {
 	blocks := make([]byte, end-begin)
 	e.reading.Lock()
 	defer e.reading.Unlock()
-	if err := e.disks.ReadAt(disk, blocks, begin); err != nil {
+	err := e.disks.ReadAt(disk, blocks, begin)
+	if i := slices.IndexFunc(e.manifest.Lost, func(l archive.Lost) bool { return l.Overlaps(d.Name, offset, int64(length)) }); i >= 0 {
+		err = fmt.Errorf("the data of %s was lost, and only a clone or a restore gives zeros instead", archive.DescribeLost(e.manifest.Lost[i:i+1]))
+	}
+	if err != nil {
 		e.failure.Store(new(fmt.Errorf("disk %s: %w", d.Name, err)))
 		return nil, err
 	}

@@ -20,7 +20,7 @@ import (
 type rottenDisks struct{}
 
 func (rottenDisks) Manifest() archive.Manifest {
-	return archive.Manifest{Disks: []archive.Disk{{Name: "xvda", Size: 2*sums.Block + 512}}}
+	return archive.Manifest{Disks: []archive.Disk{{Name: "xvda", Size: 2*sums.Block + 512}}, Lost: []archive.Lost{{Disk: "xvda", Sector: 5, Sectors: 1}}}
 }
 
 func (rottenDisks) ReadAt(_ int, b []byte, offset int64) error {
@@ -51,6 +51,8 @@ func TestSourceIsReadOnlyAndItsFailureFailsAFolder(t *testing.T) {
 		require.NoError(t, client.Read(number*512, sector))
 		assert.EqualValues(t, number, sector[511])
 	}
+
+	assert.Error(t, client.Read(5*512, sector), "it was lost")
 
 	_, err = open.perform(func(*browser) (*v1.FilesResponse, error) {
 		assert.Error(t, client.Read(sums.Block+512, sector))

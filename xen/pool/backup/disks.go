@@ -41,7 +41,7 @@ func Unverified(d Disks) bool {
 // incrementalDisks verifies each piece that it reads.
 type incrementalDisks struct {
 	*repository.Backup
-	ctx   context.Context // ends with Close
+	ctx   context.Context // ends with that of OpenDisks, or with Close
 	close func()
 }
 
@@ -64,7 +64,7 @@ func (r *Registry) openIncrementalDisks(ctx context.Context, d definition, name 
 		closeStore()
 		return nil, err
 	}
-	ctx, cancel := context.WithCancel(r.node.Context())
+	ctx, cancel := context.WithCancel(ctx)
 	return incrementalDisks{b, ctx, func() { cancel(); closeStore() }}, nil
 }
 
