@@ -45,7 +45,7 @@ func ParseKey(text string) (Key, error) {
 }
 
 func keyOf(identity *age.X25519Identity) Key {
-	return Key{identity, sha256.Sum256([]byte("holdfast hash key\n" + identity.String()))}
+	return Key{identity, sha256.Sum256([]byte("Holdfast hash key\n" + identity.String()))}
 }
 
 // Secret returns the text that ParseKey reads.
