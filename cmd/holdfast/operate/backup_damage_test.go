@@ -205,7 +205,7 @@ func TestBadBlockIsFetchedBeforeTheGuestOverwritesIt(t *testing.T) {
 	})
 }
 
-func TestBackupWithLostSectorsPrunesNothing(t *testing.T) {
+func TestBackupsFromBeforeALossAreKept(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
 		g := newRottingGuest(t)
 		succeeds(t, g.W, "set", "db", "backup-to=nas", "backup-every=20s", "backup-keep=1")
@@ -213,8 +213,10 @@ func TestBackupWithLostSectorsPrunesNothing(t *testing.T) {
 		intact := filepath.Join(g.nas, filesIn(t, g.nas, "*.tar")[0])
 		g.loseBlock()
 		awaitBackup(g.W, "a")
+		damaged := filepath.Join(g.nas, slices.Max(filesIn(t, g.nas, "*.tar")))
 		awaitBackup(g.W, "a")
-		require.Contains(t, g.W.AwaitToDo("BACKUP_NOT_PRUNED", "db", "").Text, lostSectors)
+		awaitBackup(g.W, "a")
+		require.NoFileExists(t, damaged)
 		require.FileExists(t, intact)
 
 		overwrite(t, g.A, "B")

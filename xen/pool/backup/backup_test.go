@@ -20,7 +20,7 @@ import (
 const day = 24 * time.Hour
 
 var (
-	nightly = series{policyfile.Schedule{To: "nas", Every: day, At: "02:00", Keep: 2}, "plant", "db", "abcdefghij", ""}
+	nightly = series{Schedule: policyfile.Schedule{To: "nas", Every: day, At: "02:00", Keep: 2}, pool: "plant", vm: "db", id: "abcdefghij"}
 	monday  = time.Date(2026, time.December, 28, 2, 0, 1, 500, time.UTC)
 )
 

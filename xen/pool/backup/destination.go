@@ -17,6 +17,17 @@ type series struct {
 	pool, vm string
 	id       string // see Record.ID
 	root     string // see definition
+
+	lostSince time.Time // see Standing.LostSince
+}
+
+// expired is Schedule.Expired, but keeps the backups that may have data which the newest one has lost.
+func (s series) expired(instants []time.Time, newest time.Time) []bool {
+	expired := s.Expired(instants, newest)
+	for i, instant := range instants {
+		expired[i] = expired[i] && !instant.Before(s.lostSince)
+	}
+	return expired
 }
 
 // pruner is a place for backups of either format.

@@ -163,7 +163,7 @@ func (f folder) prune(ctx context.Context, s series, newest time.Time) error {
 	if !slices.ContainsFunc(instants, newest.Equal) {
 		return fmt.Errorf("%s cannot be read back from %s", s.fileName(newest), string(f))
 	}
-	return f.removeExpired(ctx, s, names, s.Expired(instants, newest))
+	return f.removeExpired(ctx, s, names, s.expired(instants, newest))
 }
 
 // listSeries returns the files of a series, and their instants.

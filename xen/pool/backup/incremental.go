@@ -138,7 +138,7 @@ func (d incrementalDestination) prune(ctx context.Context, s series, newest time
 		}
 		var expiredFiles []bool
 		if err := backups.Prune(ctx, d.series, func(instants []time.Time) []bool {
-			expired := s.Expired(append(instants, fileInstants...), newest)
+			expired := s.expired(append(instants, fileInstants...), newest)
 			expiredFiles = expired[len(instants):]
 			return expired[:len(instants)]
 		}); err != nil || len(files) == 0 {

@@ -177,6 +177,13 @@ func (s *Scheduler) succeeded(j *job, stored result) {
 	var notPruned string
 	recorded := s.update(j, func(r *Record) {
 		at := r.At(j.To)
+		if stored.lost != at.Last.Lost {
+			at.LostSince = stored.instant.UTC()
+		}
+		if stored.lost == "" {
+			at.LostSince = time.Time{}
+		}
+		j.lostSince = at.LostSince
 		at.Last = Stored{Time: stored.instant.UTC(), Bytes: stored.bytes, To: j.To, Host: j.host, Verified: stored.verified, Lost: stored.lost}
 		at.Failure, at.NoRetry = "", Attempt{}
 		if stored.verified {
@@ -202,7 +209,7 @@ func (s *Scheduler) succeeded(j *job, stored result) {
 // prune deletes the backups that a new one replaces. recorded is the present Standing.NotPruned.
 func (s *Scheduler) prune(j *job, stored result, recorded string) {
 	err := stored.doubt
-	if err == nil && stored.lost != "" {
+	if _, isScript := stored.destination.(program); isScript && err == nil && stored.lost != "" { // it cannot be told to keep some
 		err = fmt.Errorf("the newest one has zeros in %s, whose data only an older one may have. Pruning resumes once the VM has "+
 			"overwritten them", stored.lost)
 	}

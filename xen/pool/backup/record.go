@@ -41,6 +41,8 @@ type Standing struct {
 	Verified time.Time `json:"verified,omitzero"`
 	// NotPruned says why the backups before Last were not deleted, in the form of Failure.
 	NotPruned string `json:"notPruned,omitempty"`
+	// LostSince is the instant of the first backup that has lost the same sectors as Last; zero: that has lost none.
+	LostSince time.Time `json:"lostSince,omitzero"`
 	// NoRetry is the last attempt, if it was cancelled or lacks only evidence. It is not repeated before the schedule's next time.
 	NoRetry Attempt `json:"noRetry,omitzero"`
 }

@@ -10,7 +10,7 @@ import (
 // in the pool's time zone. That one counts whether or not it is among the instants. A backup is kept if any of these holds:
 //
 //   - It is not older than newest. A later one comes from a wrong clock, or from another host, and counts for no rule.
-//   - It is among the last Keep, or within their History.
+//   - It is among the last Keep, or within their History. Snapshots have no History, because a VM can have only so many.
 //   - It is the last one of its day, and that is among the last Daily days that have a backup. The same goes for weeks and months.
 //
 // No rule counts a period without a backup, so neither a pause nor a clock that jumps ahead empties a destination.
@@ -26,7 +26,7 @@ func (s Schedule) Expired(instants []time.Time, newest time.Time) []bool {
 
 	expired := make([]bool, len(instants))
 	for i, t := range instants {
-		expired[i] = t.Before(newest) && !slices.ContainsFunc(kept, t.Equal) && !s.retains(t, newest)
+		expired[i] = t.Before(newest) && !slices.ContainsFunc(kept, t.Equal) && (s.To == OnItsHosts || !s.retains(t, newest))
 	}
 	return expired
 }

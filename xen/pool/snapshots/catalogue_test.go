@@ -51,6 +51,10 @@ func TestWhatAScheduleDeletes(t *testing.T) {
 	require.Equal(t, []string{"4", "2", "1"}, expired(5))
 	require.Empty(t, expired(3), "the new one has been deleted")
 
+	c.Find("5").Lost, c.Find("4").Lost = "sectors 0 to 7 of xvda", "sectors 0 to 7 of xvda"
+	require.Equal(t, []string{"4", "1"}, expired(5), "the last one without lost sectors stays")
+	c.Find("5").Lost, c.Find("4").Lost = "", ""
+
 	c.Find("5").Holders, c.Find("4").Damaged = model.Nodes(1), model.Nodes(2)
 	require.Equal(t, []string{"4", "1"}, expired(5), "host 2 keeps its last intact one")
 	c.Find("5").Damaged = model.Nodes(1)

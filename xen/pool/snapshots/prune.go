@@ -48,7 +48,7 @@ func (k *Keeper) Prune(ctx context.Context, id model.VMID, s policyfile.Schedule
 }
 
 // expired returns what Prune deletes. That is nothing unless the newest snapshot is intact somewhere. A host that lacks it keeps the last
-// one that it has, so that the loss of the other host still leaves one.
+// one that it has, so that the loss of the other host still leaves one. The last one without lost sectors stays too.
 func (c Catalogue) expired(s policyfile.Schedule, newest time.Time) (expired []Entry) {
 	scheduled := slices.DeleteFunc(slices.Clone(c.Snapshots), func(e Entry) bool { return !e.IsScheduled() || e.Time.After(newest) })
 	if !slices.ContainsFunc(scheduled, func(e Entry) bool { return e.Time.Equal(newest) && !e.Intact().Empty() }) {
@@ -59,12 +59,13 @@ func (c Catalogue) expired(s policyfile.Schedule, newest time.Time) (expired []E
 		instants = append(instants, e.Time)
 	}
 	var haveNewer model.NodeSet
+	var haveWhole bool
 	for i, isExpired := range slices.Backward(s.Expired(instants, newest)) {
 		e := scheduled[i]
-		if isExpired && (e.Intact() &^ haveNewer).Empty() {
+		if isExpired && (e.Intact() &^ haveNewer).Empty() && (haveWhole || e.Lost != "") {
 			expired = append(expired, e)
 		}
-		haveNewer |= e.Intact()
+		haveNewer, haveWhole = haveNewer|e.Intact(), haveWhole || e.Lost == ""
 	}
 	return expired
 }
