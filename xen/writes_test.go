@@ -102,10 +102,12 @@ var writers = map[string]map[string]int{
 		"xen/ops/manage/forget/forget_config.go": 1,
 	},
 	"backups": {
-		"cmd/holdfast/operate/backup_file.go": 5,
-		"xen/pool/backup/folder.go":           2,
-		"xen/pool/backup/pipe.go":             3,
-		"xen/pool/backup/script.go":           1,
+		"cmd/holdfast/operate/backup_export.go": 1,
+		"cmd/holdfast/operate/backup_file.go":   5,
+		"cmd/holdfast/operate/backup_key.go":    1,
+		"xen/pool/backup/folder.go":             2,
+		"xen/pool/backup/pipe.go":               3,
+		"xen/pool/backup/script.go":             1,
 	},
 	"sockets, interfaces of the kernel, and other programs": {
 		"xen/convert/qemu_img.go":                1,

@@ -17,7 +17,7 @@ import (
 
 // Store holds objects under names with slashes. Its methods may be called concurrently.
 type Store interface {
-	// Put stores an object durably, in one step. If lockUntil is not zero, nobody can destroy it before then.
+	// Put stores an object durably. A new one appears in one step. If lockUntil is not zero, nobody can destroy it before then.
 	Put(ctx context.Context, name string, data []byte, lockUntil time.Time) error
 	// Get calls use with the content of an object, and then with that of its other versions for as long as use returns ErrDamaged.
 	// The error wraps fs.ErrNotExist if there is no such object.

@@ -152,6 +152,7 @@ var unplanned = map[string]string{
 	"at":                                  "it holds a daemon at a stage, for fault injection",
 	"host-add-key":                        "it changes only a file of root on one machine",
 	"backup-key-create export-backup":     "they need no pool",
+	"files-ls files-get":                  "they only read, with a VM of their own that needs real time",
 	"read-export":                         "only the daemon runs it, and it writes only the files that it is handed",
 }
 

@@ -25,7 +25,7 @@ func (s Step) String() string { return strings.Join(s, " ") }
 func (s Step) isCommand() bool { return strings.HasSuffix(s[0], "$") }
 
 // commandGroups are the commands that have subcommands.
-var commandGroups = []string{"recovery", "alert", "access", "iso", "snapshot", "destination", "host"}
+var commandGroups = []string{"recovery", "alert", "access", "iso", "snapshot", "backup-key", "destination", "host"}
 
 // Kind returns the step's verb, or its command, such as "holdfast recovery add".
 func (s Step) Kind() string {

@@ -94,7 +94,7 @@ func (v *Volume) BeginMark(ctx context.Context) (string, error) {
 
 // TrackIntent begins a tracker without an image. It is not for the loop.
 func (v *Volume) TrackIntent(ctx context.Context) (*Tracker, error) {
-	v.trim(model.FlagOff) // or the extents that only linger in the write intent would count as changed
+	v.TrimIntent() // or the extents that only linger in the write intent would count as changed
 	var t *Tracker
 	err := v.node.Do(func() {
 		if v.copy.open != nil || v.Closed() { // the tracker would miss an opening that has begun

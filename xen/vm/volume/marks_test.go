@@ -37,18 +37,19 @@ func (v testVolume) backUp(image *Image, marks []string, backup [][]byte) (read 
 	for index, data := range backup {
 		unchanged, err := image.Unchanged(marks, index, 0, fingerprintsOf(data))
 		require.NoError(v.t, err)
+		zerosUntil := 0 // a hole can be passed only once, and may reach beyond its piece
 		for n, piece := range slices.Collect(slices.Chunk(data, disk.PieceBytes)) {
 			if unchanged[n] {
 				continue
 			}
 			read++
-			for done := 0; done < len(piece); {
-				n, sparse, err := image.Next(index, int64(n*disk.PieceBytes+done), piece[done:])
+			clear(piece)
+			for start, at := n*disk.PieceBytes, max(n*disk.PieceBytes, zerosUntil); at < start+len(piece); {
+				passed, sparse, err := image.Next(index, int64(at), piece[at-start:])
 				require.NoError(v.t, err)
-				if n = min(n, len(piece)-done); sparse {
-					clear(piece[done:][:n])
+				if at += passed; sparse {
+					zerosUntil = at
 				}
-				done += n
 			}
 		}
 	}

@@ -59,7 +59,7 @@ export const addDestination = (allowed) => ({
     {
       name: "folder",
       label: "Share, bucket or folder",
-      hint: `//SERVER/SHARE for SMB, SERVER:/PATH for NFS, or https://SERVER/BUCKET for S3.${
+      hint: `//SERVER/SHARE for SMB, SERVER:/PATH for NFS, or the URL of an S3 bucket.${
         allowed.length > 0 ? ` Or a folder in ${allowed.join(" or ")}.` : ""
       }`,
       attributes: { required: true },
