@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"os"
 	"path"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -22,6 +23,8 @@ const (
 	partialFolder = "holdfast/partial"
 	// partialLife is after how long such a file counts as left by a host that has failed.
 	partialLife = 24 * time.Hour
+	// refreshes is how often a request is repeated. Another host may remove a folder, and then the one above it.
+	refreshes = 2
 )
 
 // Folder is a Store on a file system, such as a mounted share. It cannot lock.
@@ -44,7 +47,7 @@ func (f *Folder) Put(ctx context.Context, name string, data []byte, _ time.Time)
 		return err
 	}
 	f.cleaned.Do(f.removeLeftovers)
-	if err := errors.Join(f.makeFolder(partialFolder), f.makeFolder(path.Dir(name))); err != nil {
+	if err := f.withFreshPath(partialFolder, func() error { return f.makeFolder(partialFolder) }); err != nil {
 		return err
 	}
 	partial := partialFolder + "/" + rand.Text()
@@ -62,7 +65,12 @@ func (f *Folder) Put(ctx context.Context, name string, data []byte, _ time.Time)
 		})
 	}
 	if err == nil {
-		err = f.Root.Rename(partial, name)
+		err = f.withFreshPath(name, func() error {
+			if err := f.makeFolder(path.Dir(name)); err != nil {
+				return err
+			}
+			return f.Root.Rename(partial, name)
+		})
 	}
 	if err != nil {
 		_ = f.Root.Remove(partial) // or removeLeftovers does
@@ -70,6 +78,56 @@ func (f *Folder) Put(ctx context.Context, name string, data []byte, _ time.Time)
 	}
 	return f.syncFolder(path.Dir(name))
 }
+
+// withFreshPath repeats a request that does not find a name or a folder above it. The clients of NFS and SMB remember for up to a
+// minute which names exist and which do not, whatever other hosts have done since.
+func (f *Folder) withFreshPath(name string, request func() error) error {
+	err := request()
+	for range refreshes {
+		if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, unix.ESTALE) {
+			break
+		}
+		if err := f.refresh(path.Dir(name)); err != nil {
+			return err
+		}
+		err = request()
+	}
+	return err
+}
+
+// refresh replaces what is cached of a folder and of those above it. They need not exist.
+func (f *Folder) refresh(folder string) error {
+	if folder != "." {
+		if err := f.refresh(path.Dir(folder)); err != nil {
+			return err
+		}
+	}
+	f.made.Delete(folder)
+	if _, err := f.readFolder(folder); !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, unix.ESTALE) {
+		return err
+	}
+	return nil
+}
+
+// readFolder returns the entries that the server has now, in the order of their names.
+func (f *Folder) readFolder(name string) ([]fs.DirEntry, error) {
+	folder, err := f.Root.OpenFile(name, os.O_RDONLY|unix.O_DIRECTORY, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer folder.Close()
+	// SMB opens a folder without asking the server whether it is still there.
+	if err := unix.Statx(int(folder.Fd()), "", unix.AT_EMPTY_PATH|unix.AT_STATX_FORCE_SYNC, unix.STATX_MTIME, new(unix.Statx_t)); err != nil {
+		return nil, &fs.PathError{Op: "statx", Path: name, Err: err}
+	}
+	evict(folder) // NFS 3 would miss a change within one tick of the server's clock
+	entries, err := folder.ReadDir(-1)
+	slices.SortFunc(entries, func(a, b fs.DirEntry) int { return strings.Compare(a.Name(), b.Name()) })
+	return entries, err
+}
+
+// evict drops a file or a folder from the page cache. That fails only for a pipe.
+func evict(file *os.File) { _ = unix.Fadvise(int(file.Fd()), 0, 0, unix.FADV_DONTNEED) }
 
 func (f *Folder) removeLeftovers() {
 	entries, _ := fs.ReadDir(f.Root.FS(), partialFolder) // the next backup tries again
@@ -123,7 +181,11 @@ func (f *Folder) Get(ctx context.Context, name string, use func(data []byte) err
 	if err := context.Cause(ctx); err != nil {
 		return err
 	}
-	file, err := f.Root.OpenFile(name, os.O_RDONLY|unix.O_NONBLOCK, 0) // it may be a FIFO
+	var file *os.File
+	err := f.withFreshPath(name, func() (err error) {
+		file, err = f.Root.OpenFile(name, os.O_RDONLY|unix.O_NONBLOCK, 0) // it may be a FIFO
+		return err
+	})
 	if err != nil {
 		return err
 	}
@@ -131,9 +193,8 @@ func (f *Folder) Get(ctx context.Context, name string, use func(data []byte) err
 	if info, err := file.Stat(); err == nil && !info.Mode().IsRegular() {
 		return fmt.Errorf("%s: %w", name, ErrDamaged)
 	}
-	evict := func() { _ = unix.Fadvise(int(file.Fd()), 0, 0, unix.FADV_DONTNEED) } // it fails only for a pipe
-	evict()
-	defer evict()
+	evict(file)
+	defer evict(file)
 	if err = useContent(file, use); errors.Is(err, unix.EIO) { // a bad sector, or a wrong checksum of the file system
 		return fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
@@ -142,17 +203,30 @@ func (f *Folder) Get(ctx context.Context, name string, use func(data []byte) err
 
 // List implements Store.
 func (f *Folder) List(ctx context.Context, folder string, visit func(name string)) error {
-	return fs.WalkDir(f.Root.FS(), folder, func(name string, e fs.DirEntry, err error) error {
-		switch {
-		case errors.Is(err, fs.ErrNotExist): // it was never made, or Remove has just taken it
-			return nil
-		case err != nil:
-			return err
+	if err := context.Cause(ctx); err != nil {
+		return err
+	}
+	var entries []fs.DirEntry
+	err := f.withFreshPath(folder, func() (err error) {
+		entries, err = f.readFolder(folder)
+		return err
+	})
+	if errors.Is(err, fs.ErrNotExist) { // it was never made, or Remove has just taken it
+		return nil
+	} else if err != nil {
+		return err
+	}
+	for _, e := range entries {
+		switch name := path.Join(folder, e.Name()); {
+		case e.IsDir():
+			if err := f.List(ctx, name, visit); err != nil {
+				return err
+			}
 		case e.Type().IsRegular():
 			visit(name)
 		}
-		return context.Cause(ctx)
-	})
+	}
+	return context.Cause(ctx)
 }
 
 // Lock implements Store.
@@ -163,7 +237,8 @@ func (f *Folder) Remove(ctx context.Context, name string) error {
 	if err := context.Cause(ctx); err != nil {
 		return err
 	}
-	if err := f.Root.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	err := f.withFreshPath(name, func() error { return f.Root.Remove(name) })
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	if strings.HasPrefix(name, indexFolder) { // it must not return after a power cut, when its pieces are gone
