@@ -340,9 +340,12 @@ lab-test: build ## test the lab with real Xen hosts, from start to end, and each
 	HOLDFAST_LAB=1 $(GO) test -count=1 -timeout 90m -p 1 -tags browser -run 'Boot|DriversOnHosts|FaultsOnHosts|EndsOnHosts' -v ./xen/lab ./xen/lab/certify
 
 # Each machine has two processors, and the tests of timing suffer if several share them.
-kernel-test: ## run the tests of network code on the kernel of installed hosts, in QEMU; KERNEL_TESTS chooses packages
+kernel-test: ## run the tests of network code and of NFS and SMB shares on the kernel of installed hosts, in QEMU; KERNEL_TESTS chooses packages
 	$(GO) build -o bin/kerneltest ./xen/lab/kerneltest
 	$(GO) test $(LIGHT) -vet=off -count=1 -timeout $(LAB_CI_TIME) -p 1 -v -exec "'$(CURDIR)/bin/kerneltest'" $(KERNEL_TESTS)
+ifeq ($(origin KERNEL_TESTS),file) # of this package, only one test is worth the emulator's time
+	$(MAKE) --no-print-directory kernel-test KERNEL_TESTS='./xen/disk/repository -run TestShares'
+endif
 
 lab-ci: build ## a short job with real Xen hosts, if this machine can run them: power cuts under an HVM guest on Xen 4.20; also the tests with QEMU as a disk's client, and kernel-test
 	@command -v qemu-system-x86_64 >/dev/null || { echo "make lab-ci: skipped: there is no QEMU here (make lab-deps installs it)"; exit 0; }; \
@@ -398,8 +401,9 @@ import-deps: ## install the programs that write archives and images for the test
 disk-deps: ## install the programs that disk-test and cost-bench use
 	@$(INSTALL_TOOLS) packages fio libnbd-bin qemu-utils e2fsprogs
 
-lab-deps: ## install what the lab needs: QEMU and tools
-	@$(INSTALL_TOOLS) packages $(LAB_PACKAGES)
+lab-deps: ## install what the lab needs: QEMU, tools, and file servers for kernel-test
+	@$(INSTALL_TOOLS) packages $(LAB_PACKAGES) $(STOCK_PACKAGES)
+	@$(INSTALL_TOOLS) file-servers $(TOOLS)
 
 lab-avx-deps: ## install what "holdfast lab up --avx" needs to compile its emulator
 	@$(INSTALL_TOOLS) packages $(LAB_PACKAGES) $(AVX_PACKAGES)

@@ -22,6 +22,7 @@ mount -t sysfs sys /merged/sys
 mount -t tmpfs tmpfs /merged/run
 ln -s /proc/self/fd /dev/fd
 ip link set lo up
+hostname kerneltest # for the tests that change a machine too much to run on any other
 
 # run runs a command in that root. Its output goes to the second serial port, and its exit status to the third.
 run() {

@@ -1,5 +1,5 @@
 // Command kerneltest runs a test program as root on the kernel of installed hosts, in QEMU and without Xen. It is for the tests of
-// network code, which are skipped where the kernel lacks WireGuard, sch_plug, bonds or VLAN filtering:
+// network code and of shares, which are skipped where the kernel lacks WireGuard, sch_plug, bonds, VLAN filtering, NFS or SMB:
 //
 //	go test -exec "$PWD/bin/kerneltest" ./xen/network/plug
 //

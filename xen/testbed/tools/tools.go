@@ -20,7 +20,7 @@ func Program(t testing.TB, names ...string) string {
 			}
 		}
 	}
-	missing(t, strings.Join(names, " or "))
+	missing(t, strings.Join(names, " or "), "test-deps")
 	return ""
 }
 
@@ -29,17 +29,27 @@ func NodeFile(t testing.TB, name string) []byte {
 	t.Helper()
 	content, err := os.ReadFile(filepath.Join(folder(t), "npm", "node_modules", name))
 	if err != nil {
-		missing(t, name)
+		missing(t, name, "test-deps")
 	}
 	return content
 }
 
-func missing(t testing.TB, what string) {
+// FileServers returns the folder with Debian 13's servers and clients for NFS and SMB, in which they run with chroot.
+func FileServers(t testing.TB) string {
+	t.Helper()
+	root := filepath.Join(folder(t), "file-servers")
+	if _, err := os.Stat(root); err != nil {
+		missing(t, "file-servers", "lab-deps")
+	}
+	return root
+}
+
+func missing(t testing.TB, what, target string) {
 	t.Helper()
 	if os.Getenv("HOLDFAST_REQUIRE_TOOLS") == "1" {
-		t.Fatalf("%s is not installed, and HOLDFAST_REQUIRE_TOOLS=1; run make test-deps", what)
+		t.Fatalf("%s is not installed, and HOLDFAST_REQUIRE_TOOLS=1; run make %s", what, target)
 	}
-	t.Skipf("%s is not installed; run make test-deps", what)
+	t.Skipf("%s is not installed; run make %s", what, target)
 }
 
 // folder returns out/tools of the module in which the test runs.
