@@ -25,6 +25,8 @@ const (
 	partialLife = 24 * time.Hour
 	// refreshes is how often a request is repeated. Another host may remove a folder, and then the one above it.
 	refreshes = 2
+	// renamePatience is how long another host may take to read one object, and renamePause the time between two tries meanwhile.
+	renamePatience, renamePause = time.Minute, 100 * time.Millisecond
 )
 
 // Folder is a Store on a file system, such as a mounted share. It cannot lock.
@@ -65,18 +67,34 @@ func (f *Folder) Put(ctx context.Context, name string, data []byte, _ time.Time)
 		})
 	}
 	if err == nil {
-		err = f.withFreshPath(name, func() error {
-			if err := f.makeFolder(path.Dir(name)); err != nil {
-				return err
-			}
-			return f.Root.Rename(partial, name)
-		})
+		err = f.rename(partial, name)
 	}
 	if err != nil {
 		_ = f.Root.Remove(partial) // or removeLeftovers does
 		return err
 	}
 	return f.syncFolder(path.Dir(name))
+}
+
+// rename gives a partial file its name. If another host is reading a file of that name, Linux's SMB client deletes that one, and
+// fails until it is closed. A backup may need the object, so rename waits for that even if its own backup is cancelled.
+func (f *Folder) rename(partial, name string) error {
+	deadline := time.Now().Add(renamePatience)
+	for {
+		err := f.withFreshPath(name, func() error {
+			if err := f.makeFolder(path.Dir(name)); err != nil {
+				return err
+			}
+			return f.Root.Rename(partial, name)
+		})
+		if !errors.Is(err, fs.ErrNotExist) || time.Now().After(deadline) {
+			return err
+		}
+		if _, lost := f.Root.Lstat(partial); lost != nil {
+			return err
+		}
+		time.Sleep(renamePause)
+	}
 }
 
 // withFreshPath repeats a request that does not find a name or a folder above it. The clients of NFS and SMB remember for up to a
@@ -116,10 +134,6 @@ func (f *Folder) readFolder(name string) ([]fs.DirEntry, error) {
 		return nil, err
 	}
 	defer folder.Close()
-	// SMB opens a folder without asking the server whether it is still there.
-	if err := unix.Statx(int(folder.Fd()), "", unix.AT_EMPTY_PATH|unix.AT_STATX_FORCE_SYNC, unix.STATX_MTIME, new(unix.Statx_t)); err != nil {
-		return nil, &fs.PathError{Op: "statx", Path: name, Err: err}
-	}
 	evict(folder) // NFS 3 would miss a change within one tick of the server's clock
 	entries, err := folder.ReadDir(-1)
 	slices.SortFunc(entries, func(a, b fs.DirEntry) int { return strings.Compare(a.Name(), b.Name()) })

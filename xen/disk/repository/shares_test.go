@@ -45,6 +45,7 @@ func TestShares(t *testing.T) {
 				{"changes are seen at once", testChangesAreSeen},
 				{"folder vanishes during a listing", testFolderVanishesDuringList},
 				{"folder vanishes before a write", testFolderVanishesBeforePut},
+				{"object is replaced during a read", testReplacedDuringGet},
 			} {
 				t.Run(test.name, func(t *testing.T) {
 					folder := rand.Text()
@@ -225,4 +226,24 @@ func testFolderVanishesBeforePut(t *testing.T, a, b *Repository) {
 	require.NoError(t, b.Store.Remove(t.Context(), folder+"/1/00/x"))
 	put(t, a, folder+"/1/00/y", "data")
 	requireObjects(t, b, folder, map[string]string{folder + "/1/00/y": "data"})
+}
+
+func testReplacedDuringGet(t *testing.T, a, b *Repository) {
+	name := db.piecesFolder() + "/1/00/x"
+	put(t, a, name, "old")
+	var replace errgroup.Group
+	require.NoError(t, a.Store.Get(t.Context(), name, func([]byte) error {
+		ended := make(chan struct{})
+		replace.Go(func() error {
+			defer close(ended)
+			return b.Store.Put(t.Context(), name, []byte("new"), time.Time{})
+		})
+		select {
+		case <-ended:
+		case <-time.After(3 * time.Second): // on SMB, it waits for this reader
+		}
+		return nil
+	}))
+	require.NoError(t, replace.Wait())
+	requireObjects(t, a, db.piecesFolder(), map[string]string{name: "new"})
 }
