@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -67,8 +68,9 @@ func (f fileServer) serve(t *testing.T, port string, arguments ...string) (stop 
 func (s maintainedSite) backUpToNFS(t *testing.T) {
 	f := newFileServer(t)
 	stop := f.serve(t, "2049", "ganesha.nfsd", "-F", "-L", "STDERR", "-f", "/etc/ganesha.conf")
-	s.a.run(t, "holdfast destination add nfs "+testerAddress+":/backups --when-ready")
-	s.backUp(t, f, "nfs")
+	s.backUp(t, f, "nfs", func(format string) {
+		s.a.run(t, "holdfast destination add nfs "+testerAddress+":/backups --when-ready --format "+format)
+	})
 	stop()
 	s.outliveShare(t, "nfs")
 }
@@ -81,19 +83,23 @@ func (s maintainedSite) backUpToSMB(t *testing.T) {
 	require.NoError(t, err, "%s", output)
 	stop := f.serve(t, "445", "smbd", "--foreground", "--no-process-group", "--debug-stdout", "--configfile", "/etc/smb.conf")
 
-	add := "holdfast destination add smb //" + testerAddress + "/backups --user keeper --when-ready <<'END'\n%s\nEND"
-	refusal, err := s.a.ssh(t.Context(), fmt.Sprintf(add, "not "+sharePassword)).CombinedOutput()
+	add := "holdfast destination add smb //" + testerAddress + "/backups --user keeper --when-ready --format %s <<'END'\n%s\nEND"
+	refusal, err := s.a.ssh(t.Context(), fmt.Sprintf(add, "tar", "not "+sharePassword)).CombinedOutput()
 	require.Error(t, err, "a wrong password is accepted")
 	t.Logf("with a wrong password: %s", refusal)
-	require.NotContains(t, string(refusal)+s.a.run(t, fmt.Sprintf(add, sharePassword)), secretWord)
-	s.backUp(t, f, "smb")
+	require.NotContains(t, string(refusal), secretWord)
+	s.backUp(t, f, "smb", func(format string) {
+		require.NotContains(t, s.a.run(t, fmt.Sprintf(add, format, sharePassword)), secretWord)
+	})
 	s.requirePasswordHidden(t)
 	stop()
 	s.outliveShare(t, "smb")
 }
 
 // backUp has each host write a backup to a destination, and the other one verify the file that has arrived on the server.
-func (s maintainedSite) backUp(t *testing.T, f fileServer, destination string) {
+// It then does the same with incremental backups. add defines the destination with a format.
+func (s maintainedSite) backUp(t *testing.T, f fileServer, destination string, add func(format string)) {
+	add("tar")
 	s.onBoth(t, func(t *testing.T, host *server) { host.await(t, "mountpoint /mnt/holdfast/"+destination) })
 	status := s.status(t)
 	require.NotEqual(t, status.vm(web).RunsOn, status.vm(db).RunsOn)
@@ -105,6 +111,18 @@ func (s maintainedSite) backUp(t *testing.T, f fileServer, destination string) {
 	require.Len(t, stored, 2)
 	for _, file := range stored {
 		s.b.run(t, "holdfast restore trial --dry-run --trust-config /mnt/holdfast/"+destination+"/"+file)
+	}
+
+	s.b.run(t, "[ -e pool.key ] || { holdfast backup-key create pool.key && holdfast backup-key add pool.key --when-ready; }")
+	add("incremental")
+	for _, g := range []guest{web, db} {
+		s.holdfast(t, "backup "+g.name+" --when-ready --to "+destination)
+	}
+	export := "holdfast export-backup /mnt/holdfast/" + destination
+	names := regexp.MustCompile(`\S+-manual`).FindAllString(s.b.run(t, export), -1)
+	require.Len(t, names, 2)
+	for _, name := range names {
+		s.b.run(t, export+" "+name+" - --key pool.key | holdfast restore trial - --dry-run --trust-config")
 	}
 }
 
