@@ -37,6 +37,8 @@ func (w *world) effectOnSnapshots(op *operation) func() bool {
 			return w.effectOfReplacement(op, source)
 		}
 		return w.effectOfClone(op, r.RestoreBackup.As, source)
+	case *v1.DoRequest_AddBackupKey:
+		return func() bool { return w.stored.has(0, recoveryKey) }
 	case *v1.DoRequest_SetDestination:
 		folder := strconv.Quote(w.backupPath(r.SetDestination.Name, ""))
 		return func() bool {
