@@ -81,7 +81,6 @@ func (s *Scheduler) storeIncremental(j *job, d definition) (r result, err error)
 	if err := s.cfg.Ready(j.ctx, j.vm); err != nil { // a VM that is not ready costs the destination nothing
 		return r, err
 	}
-	j.progress(0)
 	series, err := s.findSeries(j)
 	if err != nil {
 		return r, err
