@@ -105,13 +105,13 @@ func (s *salvager) search(blocks []*badBlock) map[*badBlock]answers {
 	s.searching.Lock()
 	defer s.searching.Unlock()
 	missing := map[*badBlock]answers{}
-	for _, b := range blocks {
-		if b.data == nil {
-			missing[b] = answers{}
-		}
-	}
 	v := s.reader.v
 	h, err := v.holders()
+	for _, b := range blocks {
+		if b.data == nil {
+			missing[b] = answers{unheard: h.absent} // they may return during the search, and then have not been asked
+		}
+	}
 	if err != nil {
 		return missing
 	}
