@@ -94,7 +94,7 @@ func testIncrementalSchedule(t *testing.T) {
 	require.Equal(t, blocks{"C": 128, "A": diskBlocks - 128}, newest())
 	g.A.PowerOn()
 	awaitBackup(g.W, "b")
-	const pieces, pages = 2, 2 // A and C
+	const pieces, pages = 2, 2 // A, and the patch with C
 	require.Eventually(t, func() bool { return len(site.objects()) == pieces+pages }, time.Minute, time.Second)
 	require.Equal(t, blocks{"A": diskBlocks}, site.exported(manual.Name))
 

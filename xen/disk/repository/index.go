@@ -41,7 +41,7 @@ type index struct {
 	LockedUntil time.Time `json:"lockedUntil,omitzero"`
 }
 
-// ref locates a page or a piece. The zero value stands for zeros.
+// ref locates an object: a page, or the base or patch of a piece. The zero value stands for zeros.
 type ref struct {
 	Generation uint32
 	Hash       [sha256.Size]byte
@@ -83,15 +83,16 @@ func (r ref) in(folder string) string {
 	return folder + "/" + string(name)
 }
 
-// piece is an entry of a page.
-type piece struct {
-	Ref ref
-	// Fingerprint is sums.Fingerprint, or 0 for zeros.
-	Fingerprint uint64
-}
-
 // page is stored in little-endian binary. The entries beyond the end of a disk are zero.
 type page [pagePieces]piece
+
+// refs returns the objects that it uses.
+func (p *page) refs() (all []ref) {
+	for _, entry := range p {
+		all = append(all, entry.Base, entry.Patch)
+	}
+	return slices.DeleteFunc(all, ref.isZeros)
+}
 
 func (p *page) bytes() []byte {
 	data, _ := binary.Append(nil, binary.LittleEndian, p) // its size is fixed

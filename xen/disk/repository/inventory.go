@@ -21,6 +21,8 @@ func (inv inventory) has(r ref) bool {
 	return r.isZeros() || inv.stored[r.short()] && !inv.damaged[r.short()]
 }
 
+func (inv inventory) hasPiece(p piece) bool { return inv.has(p.Base) && inv.has(p.Patch) }
+
 func (r *Repository) takeInventory(ctx context.Context, s Series) (inventory, error) {
 	inv := inventory{map[shortRef]bool{}, map[shortRef]bool{}}
 	if err := r.listRefs(ctx, s.piecesFolder(), func(found ref) { inv.stored[found.short()] = true }); err != nil {

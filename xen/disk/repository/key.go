@@ -57,10 +57,22 @@ func (k Key) File() string {
 }
 
 // Fingerprint names a key without revealing it.
-func (k Key) Fingerprint() string { return fmt.Sprintf("%.4x", k.hash([]byte("fingerprint"))) }
+func (k Key) Fingerprint() string { return fmt.Sprintf("%.4x", k.mac([]byte("fingerprint"))) }
 
-// hash is keyed, so that the name of a piece does not show whether a VM has some known data.
-func (k Key) hash(data []byte) [sha256.Size]byte {
+// hash returns that of an object, which is the hash of those of its blocks.
+func (k Key) hash(data []byte) (_ [sha256.Size]byte, blocks blockHashes) {
+	var all []byte
+	for i := 0; i < len(data); i += blockBytes {
+		sum := k.mac(data[i:min(len(data), i+blockBytes)])
+		if all = append(all, sum[:]...); i < PieceBytes {
+			copy(blocks[i/blockBytes][:], sum[:])
+		}
+	}
+	return k.mac(all), blocks
+}
+
+// mac is keyed, so that the name of an object does not show whether a VM has some known data.
+func (k Key) mac(data []byte) [sha256.Size]byte {
 	mac := hmac.New(sha256.New, k.hashKey[:])
 	mac.Write(data)
 	return [sha256.Size]byte(mac.Sum(nil))

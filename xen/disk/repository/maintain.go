@@ -118,9 +118,8 @@ func (c *check) checkPage(ctx context.Context, b *Backup, r ref) (intact bool, e
 		return false, err
 	}
 	var due []ref
-	for _, entry := range p {
-		piece := entry.Ref
-		if !piece.isZeros() && !c.used[piece.short()] && c.inventory.stored[piece.short()] && (c.isDue(piece) || !c.inventory.has(piece)) {
+	for _, piece := range p.refs() {
+		if !c.used[piece.short()] && c.inventory.stored[piece.short()] && (c.isDue(piece) || !c.inventory.has(piece)) {
 			due = append(due, piece)
 		}
 		c.used[piece.short()] = true
@@ -131,7 +130,7 @@ func (c *check) checkPage(ctx context.Context, b *Backup, r ref) (intact bool, e
 		group.Go(func() error { return c.checkPiece(groupCtx, b, piece) })
 	}
 	err = group.Wait()
-	return !slices.ContainsFunc(p[:], func(entry piece) bool { return !c.inventory.has(entry.Ref) }), err
+	return !slices.ContainsFunc(p[:], func(entry piece) bool { return !c.inventory.hasPiece(entry) }), err
 }
 
 // isDue needs no record of what was read: a piece's hash gives it a place in the Rotation.

@@ -31,7 +31,7 @@ type Backup struct {
 	page   *page
 	piece  []byte
 	pageOf ref
-	dataOf ref
+	dataOf piece
 }
 
 // Open reads the index of the backup with a name.
@@ -50,10 +50,11 @@ func (r *Repository) Open(ctx context.Context, name string) (*Backup, error) {
 // Manifest describes the VM.
 func (b *Backup) Manifest() archive.Manifest { return b.manifest }
 
-// read returns the verified content of a page or a piece, which belongs to s.
+// read returns the verified content of an object, which belongs to s.
 func (b *Backup) read(ctx context.Context, s *scratch, r ref) (data []byte, err error) {
 	err = b.store.Get(ctx, r.in(b.piecesFolder()), func(sealed []byte) (err error) {
-		if data, err = b.key.open(b.coders, s, sealed); err != nil || b.key.hash(data) != r.Hash {
+		data, err = b.key.open(b.coders, s, sealed)
+		if hash, _ := b.key.hash(data); err != nil || hash != r.Hash {
 			return ErrDamaged
 		}
 		return nil
@@ -74,14 +75,6 @@ func (b *Backup) readPage(ctx context.Context, r ref) (*page, error) {
 		_, err = binary.Decode(data, binary.LittleEndian, p)
 	}
 	return p, err
-}
-
-func (b *Backup) readPiece(ctx context.Context, s *scratch, disk int, offset int64, r ref) ([]byte, error) {
-	data, err := b.read(ctx, s, r)
-	if err == nil && int64(len(data)) != min(PieceBytes, b.manifest.Disks[disk].Size-offset) {
-		err = ErrDamaged
-	}
-	return data, b.explain(err, disk, offset)
 }
 
 func (b *Backup) explain(err error, disk int, offset int64) error {
@@ -119,7 +112,7 @@ func (b *Backup) extract(ctx context.Context, write func(disk int, data []byte, 
 				return group.Wait()
 			}
 			for i, entry := range p {
-				if entry.Ref.isZeros() || ctx.Err() != nil {
+				if entry.Base.isZeros() || ctx.Err() != nil {
 					continue
 				}
 				offset, own, next := first+int64(i)*PieceBytes, turn, make(chan struct{})
@@ -127,7 +120,7 @@ func (b *Backup) extract(ctx context.Context, write func(disk int, data []byte, 
 				group.Go(func() error {
 					s := scratches.Get().(*scratch)
 					defer scratches.Put(s)
-					data, err := b.readPiece(ctx, s, disk, offset, entry.Ref)
+					data, err := b.readPiece(ctx, s, disk, offset, entry)
 					if err == nil {
 						err = await(ctx, own)
 					}
@@ -186,16 +179,16 @@ func (b *Backup) pieceAt(ctx context.Context, disk int, offset int64) ([]byte, e
 		}
 		b.page, b.pageOf = p, r
 	}
-	r := b.page[offset%pageBytes/PieceBytes].Ref
-	if r.isZeros() {
+	entry := b.page[offset%pageBytes/PieceBytes]
+	if entry.Base.isZeros() {
 		return nil, nil
 	}
-	if r != b.dataOf {
-		data, err := b.readPiece(ctx, new(scratch), disk, offset, r)
+	if entry != b.dataOf {
+		data, err := b.readPiece(ctx, new(scratch), disk, offset, entry)
 		if err != nil {
 			return nil, err
 		}
-		b.piece, b.dataOf = data, r
+		b.piece, b.dataOf = data, entry
 	}
 	return b.piece, nil
 }

@@ -126,7 +126,8 @@ func maintain(t require.TestingT, r *Repository) []Entry {
 func allExpired(instants []time.Time) []bool { return slices.Repeat([]bool{true}, len(instants)) }
 
 func pathOfPiece(r *Repository, generation uint32, data []byte) string {
-	return ref{generation, r.Keys[0].hash(data)}.in(db.piecesFolder())
+	hash, _ := r.Keys[0].hash(data)
+	return ref{generation, hash}.in(db.piecesFolder())
 }
 
 func TestOnlyChangesAreReadAndStored(t *testing.T) {
@@ -142,14 +143,37 @@ func TestOnlyChangesAreReadAndStored(t *testing.T) {
 	changed[len(changed)-1]++
 	third := mustWrite(t, r, changed)
 	assert.EqualValues(t, PieceBytes+512, third.Read)
+	assert.Less(t, third.Stored, int64(blockBytes+4096))
 	requireRestores(t, r, first.Name(), data)
 
 	require.NoError(t, r.Prune(t.Context(), db, allExpired))
 	assert.Empty(t, maintain(t, r))
-	assert.Len(t, objects(t, r), 5+1, "the pieces and the page of the last backup")
+	assert.Len(t, objects(t, r), 5+1+1, "the pieces, the patch and the page of the last backup")
 	requireRestores(t, r, third.Name(), changed)
 	_, err := restore(r, first.Name())
 	assert.ErrorIs(t, err, fs.ErrNotExist)
+}
+
+func TestEachBackupHasItsOwnData(t *testing.T) {
+	noise := randomBytes(1, PieceBytes)
+	rapid.Check(t, func(rt *rapid.T) {
+		r, data := inFolder(rt, t.TempDir()), bytes.Repeat([]byte("A"), PieceBytes-512*rapid.IntRange(0, 1).Draw(rt, "short"))
+		defer r.Store.(*Folder).Root.Close()
+		stored := map[string][]byte{}
+		for range 4 {
+			stored[mustWrite(rt, r, data).Name()] = slices.Clone(data)
+			if rapid.Bool().Draw(rt, "grows") {
+				data = append(data, make([]byte, 512)...)
+			}
+			at := rapid.IntRange(0, pieceBlocks-1).Draw(rt, "block") * blockBytes
+			change := rapid.SampledFrom([][]byte{noise[:9], []byte("AAAAAAAAA"), make([]byte, 3*blockBytes), make([]byte, PieceBytes)})
+			copy(data[at:], change.Draw(rt, "change"))
+		}
+		require.Empty(rt, maintain(rt, r))
+		for name, want := range stored {
+			requireRestores(rt, r, name, want)
+		}
+	})
 }
 
 func TestAnyRangeCanBeRead(t *testing.T) {
@@ -447,6 +471,6 @@ func TestVersion1Opens(t *testing.T) {
 	require.Len(t, entries, 2)
 	data := slices.Concat(bytes.Repeat([]byte("A"), PieceBytes), make([]byte, PieceBytes), bytes.Repeat([]byte("B"), 512))
 	requireRestores(t, r, entries[0].Name(), data)
-	data[len(data)-1] = 'C'
+	data[0], data[len(data)-1] = 'C', 'C'
 	requireRestores(t, r, entries[1].Name(), data)
 }

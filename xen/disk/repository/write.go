@@ -3,6 +3,7 @@ package repository
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"slices"
@@ -14,7 +15,6 @@ import (
 
 	"holdfast/xen/disk/archive"
 	"holdfast/xen/disk/device"
-	"holdfast/xen/disk/sums"
 )
 
 // Image is the disks of a VM at one instant. volume.Image describes Next and Unchanged, which are called from one goroutine.
@@ -97,8 +97,8 @@ func (w *Writer) extendLocks(ctx context.Context) error {
 		if err != nil && !isGone(err) {
 			return cmp.Or(group.Wait(), err)
 		}
-		for _, entry := range append(p[:], piece{Ref: pageRef}) {
-			if r := entry.Ref; !r.isZeros() && w.inventory.has(r) && w.isFirstUse(r) {
+		for _, r := range append(p.refs(), pageRef) {
+			if !r.isZeros() && w.inventory.has(r) && w.isFirstUse(r) {
 				group.Go(func() error { return w.lock(groupCtx, r) })
 			}
 		}
@@ -193,8 +193,7 @@ func (w *Writer) writePage(ctx context.Context, disk int, d archive.Disk, first 
 				if device.IsBlank(s.plain) {
 					return nil
 				}
-				now[i].Fingerprint = sums.Fingerprint(s.plain)
-				now[i].Ref, err = w.store(groupCtx, s, s.plain, old[i].Ref)
+				now[i], err = w.storePiece(groupCtx, s, s.plain, old[i])
 				return err
 			})
 		}
@@ -203,11 +202,13 @@ func (w *Writer) writePage(ctx context.Context, disk int, d archive.Disk, first 
 		return ref{}, cmp.Or(err, context.Cause(ctx))
 	}
 	for _, entry := range now {
-		if !entry.Ref.isZeros() {
+		if !entry.Base.isZeros() {
 			w.entry.Bytes += PieceBytes
 		}
 	}
-	return w.store(ctx, new(scratch), now.bytes(), oldRef)
+	data := now.bytes()
+	hash, _ := w.repository.Keys[0].hash(data)
+	return w.store(ctx, new(scratch), data, hash, oldRef)
 }
 
 // compare returns the parent's page at the same place, and which of its pieces need no read.
@@ -233,7 +234,7 @@ func (w *Writer) compare(ctx context.Context, disk int, d archive.Disk, first in
 	for len(unchanged) < count {
 		var fingerprints []uint64
 		from := first + int64(len(unchanged))*PieceBytes
-		for i := len(unchanged); i < count && w.inventory.has(old[i].Ref) && !w.wasLost(d.Name, first+int64(i)*PieceBytes); i++ {
+		for i := len(unchanged); i < count && w.inventory.hasPiece(old[i]) && !w.wasLost(d.Name, first+int64(i)*PieceBytes); i++ {
 			fingerprints = append(fingerprints, old[i].Fingerprint)
 		}
 		run := []bool{false}
@@ -271,11 +272,11 @@ func (w *Writer) readPiece(disk int, offset int64, into []byte) error {
 	return nil
 }
 
-// store returns where the content of a page or a piece is. old is what the parent has in its place. If that is the same but has gone
+// store returns where the content of an object is. old is what the parent has in its place. If that is the same but has gone
 // missing, it is stored there again, which repairs the earlier backups too.
-func (w *Writer) store(ctx context.Context, s *scratch, data []byte, old ref) (ref, error) {
+func (w *Writer) store(ctx context.Context, s *scratch, data []byte, hash [sha256.Size]byte, old ref) (ref, error) {
 	key, store := w.repository.Keys[0], w.repository.Store
-	r := ref{w.entry.Generation, key.hash(data)}
+	r := ref{w.entry.Generation, hash}
 	if r.Hash == old.Hash {
 		r = old
 	}
