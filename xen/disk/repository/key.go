@@ -25,6 +25,7 @@ type Key struct {
 
 // NewKey returns a random key.
 func NewKey() Key {
+	//lint:ignore SA1019 A quantum computer would need the recipient, which no file has. The age of Debian opens no other kind.
 	identity, _ := age.GenerateX25519Identity() // crypto/rand never fails
 	return keyOf(identity)
 }

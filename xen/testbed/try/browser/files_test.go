@@ -8,8 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chromedp/cdproto/browser"
-	"github.com/chromedp/chromedp"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -46,10 +44,7 @@ func TestFiles(t *testing.T) {
 	require.NoError(t, os.WriteFile(filepath.Join(guest, "a&b #1", name), []byte(content), 0o600))
 	backUpFolder(t, guest, filepath.Join(nas, "old.tar"))
 	b := logIn(t, startPoolWith(t, try.Options{Backups: member.Destinations{"nas": {Folder: nas}}}))
-	_, err := chromedp.Call(b.Context, browser.SetDownloadBehavior, browser.SetDownloadBehaviorParams{
-		Behavior: browser.SetDownloadBehaviorBehaviorAllow, DownloadPath: downloads, BrowserContextID: chromedp.FromContext(b.Context).BrowserContextID,
-	})
-	require.NoError(t, err)
+	b.downloadTo(downloads)
 
 	b.Visit("#/backups")
 	b.Click(`[data-card=nas] [data-action=files]`)

@@ -12,6 +12,7 @@ import { badge, card, none, progress, table, vmLink } from "./parts.js";
  * @returns {import("../model/states.js").State}
  */
 function jobState(backups) {
+  if (backups?.damage?.length) return { word: "Damaged", tone: "warn" };
   if (!backups?.to) return { word: "No schedule", tone: "idle" };
   if (backups.failure) return { word: "Failing", tone: "warn" };
   if (backups.overdue) return { word: "Overdue", tone: "warn" };
@@ -35,7 +36,11 @@ export function jobsCard(vms, status) {
  * @param {API.StatusResponse} status
  */
 function rowsOf({ name, backups }, status) {
-  return (backups?.destinations?.length ? backups.destinations : [backups]).map((single, i) => row(name, single, i, status));
+  const each = backups?.destinations?.map((single) => ({
+    ...single,
+    damage: backups.damage.filter((text) => text.startsWith(`${single.to}: `)),
+  }));
+  return (each?.length ? each : [backups]).map((single, i) => row(name, single, i, status));
 }
 
 /**
@@ -45,7 +50,7 @@ function rowsOf({ name, backups }, status) {
  * @param {API.StatusResponse} status
  */
 function row(name, backups, index, status) {
-  const { to, everySeconds = 0, last, next, percent, failure } = backups ?? {};
+  const { to, everySeconds = 0, last, next, percent, failure, damage = [] } = backups ?? {};
   const nextTime = next ? moment(next) : "Due now";
   const upcoming = percent === undefined ? nextTime : progress(`Backup of ${name}`, percent);
   return {
@@ -53,7 +58,13 @@ function row(name, backups, index, status) {
     attributes: { "data-job": name },
     cells: [
       vmLink(name),
-      h("div", null, badge(jobState(backups)), failure && h("p.sub", null, `Cannot store in ${failure}.`)),
+      h(
+        "div",
+        null,
+        badge(jobState(backups)),
+        failure && h("p.sub", null, `Cannot store in ${failure}.`),
+        damage.map((text) => h("p.sub", null, `In ${text}.`)),
+      ),
       backups?.to ? `Every ${duration(1000 * everySeconds)} to ${to}, keeping ${retention(backups)}` : none(),
       last ? moment(last.time) : none(),
       to ? upcoming : none(),
