@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"holdfast/xen/disk/archive"
 	"holdfast/xen/disk/nbd"
@@ -26,7 +27,7 @@ func (s *Service) openDisks(ctx context.Context, from source) (backup.Disks, err
 		return snapshotDisks{snapshot}, nil
 	}
 	disks, err := s.cfg.Backups.OpenDisks(ctx, from.Destination, from.Name)
-	if err == nil && disks.Manifest().Time.UnixNano() != from.UnixNano {
+	if err == nil && disks.Manifest().Time.UnixMilli() != time.Unix(0, from.UnixNano).UnixMilli() { // a list may have no more digits
 		return nil, errors.Join(errors.New("another backup has just replaced it"), disks.Close())
 	}
 	return disks, err
