@@ -102,7 +102,8 @@ func (g *matrixPool) try(c *matrixCommand, shared bool) bool {
 	t, before := g.t, g.W.Status()
 	require.True(t, g.situation.holds(before), "the phase has ended before %s: %v", c.name, before.Activities)
 	dryRun := g.send(t.Context(), c, g.requestFor(c, before, true))
-	possible := dryRun.State != v1.DoResponse_REFUSED
+	onlyVerified := strings.HasPrefix(dryRun.Text, "The backup is verified. Whether") // it says that the VM has to be stopped first
+	possible := dryRun.State != v1.DoResponse_REFUSED && !onlyVerified
 	harmless := c.harmless && c.disturbs != g.situation.command
 	switch {
 	case dryRun.Code == "NO_ANSWER" && c.lacks != "": // its inspection waits for the disk that is held
