@@ -3,6 +3,7 @@ package api
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 
@@ -105,8 +106,8 @@ func Handler(member Member) http.Handler {
 	}
 	mux := http.NewServeMux()
 	for _, service := range services {
-		mux.Handle(service(connect.WithReadMaxBytes(largest), connect.WithInterceptors(connect.UnaryInterceptorFunc(enforceLimits)),
-			connect.WithCodec(plain{}), connect.WithCompressMinBytes(1<<10)))
+		interceptors := connect.WithInterceptors(connect.UnaryInterceptorFunc(enforceLimits), connect.UnaryInterceptorFunc(explainCancellation))
+		mux.Handle(service(connect.WithReadMaxBytes(largest), interceptors, connect.WithCodec(plain{}), connect.WithCompressMinBytes(1<<10)))
 	}
 	if transferer, can := member.(Transferer); can {
 		handleTransfers(mux, transferer)
@@ -125,6 +126,18 @@ func Handler(member Member) http.Handler {
 	}
 	auditor, _ := member.(Auditor)
 	return authorize(mux, auditor)
+}
+
+// explainCancellation gives a call that was ended before its method began the same error as one that was ended later, such as that
+// its session is revoked.
+func explainCancellation(next connect.UnaryFunc) connect.UnaryFunc {
+	return func(ctx context.Context, request connect.AnyRequest) (connect.AnyResponse, error) {
+		response, err := next(ctx, request)
+		if cause, is := errors.AsType[*connect.Error](context.Cause(ctx)); is && errors.Is(err, context.Canceled) {
+			return nil, cause
+		}
+		return response, err
+	}
 }
 
 // Auditor is a Member that records attempts to do more than a role allows.
