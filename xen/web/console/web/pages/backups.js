@@ -78,7 +78,8 @@ function destinationCard(destination, vms) {
       exists && actionButton(restoreInPlace(name, backup), "Restore", quiet),
       actionButton(restoreAsNew(name, backup), "Restore as new VM", quiet),
     ];
-    const cells = [owner, moment(backup.time), h("p.sub", null, backup.name), bytes(backup.bytes), list(backup.hosts), buttons];
+    const [taken, size] = [moment(backup.time), bytes(backup.bytes)].map((text) => h("span.whole", null, text));
+    const cells = [owner, taken, h("p.sub", null, backup.name), size, list(backup.hosts), buttons];
     return { key: backup.name, cells };
   });
   return card(
