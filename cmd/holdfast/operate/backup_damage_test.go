@@ -217,6 +217,11 @@ func TestBackupsFromBeforeALossAreKept(t *testing.T) {
 		awaitBackup(g.W, "a")
 		awaitBackup(g.W, "a")
 		require.NoFileExists(t, damaged)
+		succeeds(t, g.W, "set", "db", "backup-to=off")
+		time.Sleep(10 * time.Second) // for the record to follow
+		succeeds(t, g.W, "set", "db", "backup-to=nas")
+		awaitBackup(g.W, "a")
+		awaitBackup(g.W, "a")
 		require.FileExists(t, intact)
 
 		overwrite(t, g.A, "B")

@@ -177,7 +177,7 @@ func (s *Scheduler) succeeded(j *job, stored result) {
 	var notPruned string
 	recorded := s.update(j, func(r *Record) {
 		at := r.At(j.To)
-		if stored.lost != at.Last.Lost {
+		if stored.lost != at.Last.Lost || at.LostSince.IsZero() { // a schedule that is switched off forgets it
 			at.LostSince = stored.instant.UTC()
 		}
 		if stored.lost == "" {
