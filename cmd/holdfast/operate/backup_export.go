@@ -23,7 +23,7 @@ func exportBackupCommand(t Terminal) *cobra.Command {
 		Use: "export-backup FOLDER|BUCKET [BACKUP FILE|-]", Short: "Write an incremental backup as a tar file",
 		Long: `Reads the destination itself, so it needs no pool. With only a folder or a bucket, it lists the backups there.
 FILE appears only when it is complete, and replaces no other file.`,
-		Example: "  holdfast export-backup /mnt/nas\n  holdfast export-backup /mnt/nas db-20270109T020000.000Z-k3vq7m2xab-12 db.tar --key plant.key",
+		Example: "  holdfast export-backup /mnt/nas\n  holdfast export-backup /mnt/nas db-20270109T020000.000Z-2048M-k3vq7m2xab-12 db.tar --key plant.key",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 1 && (len(args) != 3 || keyFile == "") {
 				return errors.New("export-backup takes a folder or a bucket, and then a backup, a file and --key")

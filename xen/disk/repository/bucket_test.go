@@ -63,7 +63,11 @@ func TestBuckets(t *testing.T) {
 		require.NoError(t, err)
 		sealed, err := r.Keys[0].seal(r.zstd(), new(scratch), text)
 		require.NoError(t, err)
-		require.NoError(t, r.Store.Put(t.Context(), first.path(), sealed, time.Time{}))
+		twin := first.Entry
+		twin.Bytes = 0
+		for _, e := range []Entry{first.Entry, twin} {
+			require.NoError(t, r.Store.Put(t.Context(), e.path(), sealed, time.Time{}))
+		}
 		requireRestores(t, r, first.Name(), data)
 	})
 

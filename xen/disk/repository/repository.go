@@ -69,9 +69,9 @@ type Entry struct {
 	Bytes int64
 }
 
-// Name returns the one by which operators know the backup.
+// Name returns the one by which operators know the backup. It has every field, so that no other index can take it.
 func (e Entry) Name() string {
-	name := fmt.Sprintf("%s-%s-%s-%d", url.PathEscape(e.VM), e.Time.UTC().Format(timeLayout), e.ID, e.Generation)
+	name := fmt.Sprintf("%s-%s-%dM-%s-%d", url.PathEscape(e.VM), e.Time.UTC().Format(timeLayout), e.Bytes/mib, e.ID, e.Generation)
 	if e.Manual {
 		name += "-manual"
 	}
@@ -79,14 +79,14 @@ func (e Entry) Name() string {
 }
 
 func (e Entry) path() string {
-	return fmt.Sprintf("%s/%s.%d.index", indexFolder, e.Name(), e.Bytes/mib)
+	return indexFolder + "/" + e.Name() + ".index"
 }
 
-const namePattern = `(.+)-(\d{8}T\d{6}\.\d{3}Z)-([a-z0-9]+)-(\d+)(-manual)?`
+const namePattern = `(.+)-(\d{8}T\d{6}\.\d{3}Z)-(\d+)M-([a-z0-9]+)-(\d+)(-manual)?`
 
 var (
 	wholeName = regexp.MustCompile(`^` + namePattern + `$`)
-	indexPath = regexp.MustCompile(`^` + indexFolder + `/` + namePattern + `\.(\d+)\.index$`)
+	indexPath = regexp.MustCompile(`^` + indexFolder + `/` + namePattern + `\.index$`)
 )
 
 // IsName reports whether some text is like the Name of a backup.
@@ -101,9 +101,9 @@ func parseEntry(name string) (e Entry, ok bool) {
 	// What does not parse gives another path.
 	e.VM, _ = url.PathUnescape(part[1])
 	e.Time, _ = time.Parse(timeLayout, part[2])
-	generation, _ := strconv.ParseUint(part[4], 10, 31)
-	size, _ := strconv.ParseInt(part[6], 10, 40)
-	e.ID, e.Generation, e.Manual, e.Bytes = part[3], uint32(generation), part[5] != "", size*mib
+	generation, _ := strconv.ParseUint(part[5], 10, 31)
+	size, _ := strconv.ParseInt(part[3], 10, 40)
+	e.ID, e.Generation, e.Manual, e.Bytes = part[4], uint32(generation), part[6] != "", size*mib
 	return e, e.path() == name
 }
 

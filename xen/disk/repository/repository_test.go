@@ -307,6 +307,27 @@ func TestDeletedIndexDoesNotFreeItsGeneration(t *testing.T) {
 	}
 }
 
+// slowImage has something happen after its last read.
+type slowImage struct {
+	*image
+	meanwhile func()
+}
+
+func (i slowImage) Finish() (Outcome, error) {
+	i.meanwhile()
+	return i.image.Finish()
+}
+
+func TestBackupIsOvertakenByOneThatWasDeleted(t *testing.T) {
+	r := inFolder(t, t.TempDir())
+	_, err := write(r, slowImage{imageOf(randomBytes(1, 512)), func() {
+		rival := mustWrite(t, r, randomBytes(2, 512))
+		maintain(t, r)
+		require.NoError(t, r.Store.Remove(t.Context(), rival.path()))
+	}})
+	require.ErrorIs(t, err, ErrOvertaken)
+}
+
 func TestAbandonedBackupLeavesNothing(t *testing.T) {
 	r, data := inFolder(t, t.TempDir()), randomBytes(1, PieceBytes)
 	first := mustWrite(t, r, data)

@@ -45,6 +45,9 @@ type Written struct {
 // ErrOvertaken is returned if another host has stored a backup of the VM meanwhile.
 var ErrOvertaken = errors.New("another host has stored a backup of the VM meanwhile")
 
+// lockMargin covers the time from Begin to the instant of the image, from which the lock of the index counts.
+const lockMargin = 24 * time.Hour
+
 // Writer makes one backup.
 type Writer struct {
 	repository *Repository
@@ -69,7 +72,7 @@ func (r *Repository) Begin(ctx context.Context, s Series, manual bool) (*Writer,
 	}
 	w := &Writer{repository: r, entry: Entry{Series: s, Manual: manual}, handled: map[shortRef]bool{}}
 	if r.Lock > 0 { // in steps, because each one takes a request for every piece
-		w.lockUntil = time.Now().Truncate(r.Lock).Add(2 * r.Lock).UTC()
+		w.lockUntil = time.Now().Add(lockMargin).Truncate(r.Lock).Add(2 * r.Lock).UTC()
 	}
 	l, err := r.listSeries(ctx, s)
 	if err != nil {
@@ -333,10 +336,13 @@ func (w *Writer) commit(ctx context.Context, root index) error {
 func (w *Writer) checkNewest(ctx context.Context, stored bool) error {
 	l, err := w.repository.listSeries(ctx, w.entry.Series)
 	isRival := func(e Entry) bool { return e.Generation >= w.entry.Generation && e != w.entry }
+	wasSwept := func(generation uint32) bool { // a rival's index may have been deleted since; after its own, this is no sign of one
+		return generation > w.entry.Generation || generation == w.entry.Generation && !stored
+	}
 	switch {
 	case err != nil:
 		return err
-	case slices.ContainsFunc(l.backups, isRival) || l.isAbandoned(w.entry.Generation):
+	case slices.ContainsFunc(l.backups, isRival) || l.isAbandoned(w.entry.Generation) || slices.ContainsFunc(l.swept, wasSwept):
 		return ErrOvertaken
 	case stored && !slices.Contains(l.backups, w.entry), w.parent != nil && !slices.Contains(l.backups, w.parent.Entry):
 		return errors.New("a backup has vanished from the destination meanwhile")
