@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 
+	"holdfast/engine/model"
 	"holdfast/xen/base/iolock"
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/device"
@@ -52,6 +53,8 @@ type salvager struct {
 type badBlock struct {
 	*disk.Remains
 	data []byte // nil until it is found
+	// badOn are the hosts whose copy has had a bad block there too. Other data that they have later is from a later write.
+	badOn model.NodeSet
 }
 
 func (b *badBlock) at() int64 { return b.Number * sums.Block }
