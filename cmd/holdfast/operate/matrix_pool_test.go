@@ -345,9 +345,10 @@ func (g *matrixPool) send(ctx context.Context, c *matrixCommand, r *v1.DoRequest
 		if r.DryRun {
 			args = append(args, "--dry-run")
 		}
-		text, code := run(ctx, io.Discard, g.socketFor(c), args...)
+		var out strings.Builder
+		text, code := run(ctx, &out, g.socketFor(c), args...)
 		states := map[int]v1.DoResponse_State{0: v1.DoResponse_DONE, exitRefused: v1.DoResponse_REFUSED}
-		return &v1.DoResponse{State: cmp.Or(states[code], v1.DoResponse_NOT_KNOWN), Text: text}
+		return &v1.DoResponse{State: cmp.Or(states[code], v1.DoResponse_NOT_KNOWN), Text: out.String() + text}
 	}
 	for {
 		answer, err := daemontest.Client(g.socketFor(c)).Do(ctx, connect.NewRequest(r))
