@@ -221,8 +221,11 @@ func (w *world) checkCopies(op *operation) {
 	w.start(func() { // the daemon's loop must not wait for this
 		w.quiesce()
 		w.checkRotted() // a block that no host has is a loss, and not just an untrue outcome
-		d := w.vm(op.Vm).current
-		if d != op.data || op.overlapped || op.faults != w.result.Faults {
+		v := w.vm(op.Vm)
+		d := v.current
+		// A VM that was defined anew has the data of the forgotten one in the ledger, until its guest has read its disk.
+		isNew := op.configs[op.Vm].VM != c.VM && v.awaitsFirstGuest()
+		if d != op.data || isNew || op.overlapped || op.faults != w.result.Faults {
 			return
 		}
 		// At level ft, the newest writes may still be in the secondary's memory.
