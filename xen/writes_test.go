@@ -105,6 +105,7 @@ var writers = map[string]map[string]int{
 		"cmd/holdfast/operate/backup_export.go": 1,
 		"cmd/holdfast/operate/backup_file.go":   5,
 		"cmd/holdfast/operate/backup_key.go":    1,
+		"xen/disk/repository/folder.go":         1,
 		"xen/pool/backup/folder.go":             2,
 		"xen/pool/backup/pipe.go":               3,
 		"xen/pool/backup/script.go":             1,

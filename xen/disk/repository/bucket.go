@@ -79,6 +79,11 @@ func (b *Bucket) Put(ctx context.Context, name string, data []byte, lockUntil ti
 	return err
 }
 
+// Add implements Store. A bucket replaces an object in one step.
+func (b *Bucket) Add(ctx context.Context, name string, data []byte, lockUntil time.Time) error {
+	return b.Put(ctx, name, data, lockUntil)
+}
+
 // Get tries the oldest version of an index first, because whoever has the key can store another one that is valid.
 func (b *Bucket) Get(ctx context.Context, name string, use func(data []byte) error) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)

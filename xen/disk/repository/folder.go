@@ -2,6 +2,7 @@ package repository
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -39,8 +40,37 @@ type Folder struct {
 	made    sync.Map // the folders that are known to be durable
 }
 
-// Put names the file only after it has been read back from the disk or server.
+// Put implements Store.
 func (f *Folder) Put(ctx context.Context, name string, data []byte, _ time.Time) error {
+	return f.store(ctx, name, data, f.Root.Rename)
+}
+
+// Add implements Store.
+func (f *Folder) Add(ctx context.Context, name string, data []byte, _ time.Time) error {
+	return f.store(ctx, name, data, f.renameToNew)
+}
+
+// renameToNew replaces no file on SMB, where that takes two steps. NFS has no such rename, but replaces in one.
+func (f *Folder) renameToNew(from, to string) error {
+	source, err := f.Root.Open(path.Dir(from))
+	if err != nil {
+		return err
+	}
+	defer source.Close()
+	target, err := f.Root.Open(path.Dir(to))
+	if err != nil {
+		return err
+	}
+	defer target.Close()
+	err = unix.Renameat2(int(source.Fd()), path.Base(from), int(target.Fd()), path.Base(to), unix.RENAME_NOREPLACE)
+	if errors.Is(err, unix.EINVAL) {
+		return f.Root.Rename(from, to)
+	}
+	return err
+}
+
+// store names the file only after it has been read back from the disk or server.
+func (f *Folder) store(ctx context.Context, name string, data []byte, move func(from, to string) error) error {
 	err := context.Cause(ctx)
 	if err == nil && len(data) > 0 {
 		err = f.Admit()
@@ -67,25 +97,27 @@ func (f *Folder) Put(ctx context.Context, name string, data []byte, _ time.Time)
 		})
 	}
 	if err == nil {
-		err = f.rename(partial, name)
+		err = f.rename(partial, name, move)
 	}
 	if err != nil {
 		_ = f.Root.Remove(partial) // or removeLeftovers does
+	}
+	if err != nil && !errors.Is(err, fs.ErrExist) { // whoever has stored the other one may have crashed before this step
 		return err
 	}
-	return f.syncFolder(path.Dir(name))
+	return cmp.Or(f.syncFolder(path.Dir(name)), err)
 }
 
 // rename gives a partial file its name. If another host is reading a file of that name, Linux's SMB client deletes that one, and
 // fails until it is closed. A backup may need the object, so rename waits for that even if its own backup is cancelled.
-func (f *Folder) rename(partial, name string) error {
+func (f *Folder) rename(partial, name string, move func(from, to string) error) error {
 	deadline := time.Now().Add(renamePatience)
 	for {
 		err := f.withFreshPath(name, func() error {
 			if err := f.makeFolder(path.Dir(name)); err != nil {
 				return err
 			}
-			return f.Root.Rename(partial, name)
+			return move(partial, name)
 		})
 		if !errors.Is(err, fs.ErrNotExist) || time.Now().After(deadline) {
 			return err

@@ -19,6 +19,8 @@ import (
 type Store interface {
 	// Put stores an object durably. A new one appears in one step. If lockUntil is not zero, nobody can destroy it before then.
 	Put(ctx context.Context, name string, data []byte, lockUntil time.Time) error
+	// Add is Put, but may leave an object of that name as it is, and return an error that wraps fs.ErrExist.
+	Add(ctx context.Context, name string, data []byte, lockUntil time.Time) error
 	// Get calls use with the content of an object, and then with that of its other versions for as long as use returns ErrDamaged.
 	// The error wraps fs.ErrNotExist if there is no such object.
 	Get(ctx context.Context, name string, use func(data []byte) error) error

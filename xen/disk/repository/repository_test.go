@@ -307,6 +307,22 @@ func TestDeletedIndexDoesNotFreeItsGeneration(t *testing.T) {
 	}
 }
 
+func TestOvertakenBackupReplacesNoIntactPiece(t *testing.T) {
+	folder := t.TempDir()
+	r, data := inFolder(t, folder), randomBytes(1, 512)
+	late, err := r.Begin(t.Context(), db, false)
+	require.NoError(t, err)
+	mustWrite(t, r, data)
+	path := filepath.Join(folder, pathOfPiece(r, 1, data))
+	before, err := os.ReadFile(path)
+	require.NoError(t, err)
+	_, err = late.Write(t.Context(), imageOf(data), func(uint32) {})
+	require.ErrorIs(t, err, ErrOvertaken)
+	after, err := os.ReadFile(path)
+	require.NoError(t, err)
+	assert.Equal(t, before, after, "each encryption gives other bytes")
+}
+
 // slowImage has something happen after its last read.
 type slowImage struct {
 	*image
@@ -375,6 +391,13 @@ func (f *faulty) Put(ctx context.Context, name string, data []byte, lockUntil ti
 		return err
 	}
 	return f.Store.Put(ctx, name, data, lockUntil)
+}
+
+func (f *faulty) Add(ctx context.Context, name string, data []byte, lockUntil time.Time) error {
+	if err := f.step(); err != nil {
+		return err
+	}
+	return f.Store.Add(ctx, name, data, lockUntil)
 }
 
 func (f *faulty) List(ctx context.Context, folder string, visit func(string)) error {

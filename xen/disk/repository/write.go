@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"errors"
+	"io/fs"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -292,7 +293,13 @@ func (w *Writer) store(ctx context.Context, s *scratch, data []byte, hash [sha25
 	}
 	sealed, err := key.seal(w.repository.zstd(), s, data)
 	if err == nil {
-		err = store.Put(ctx, r.in(w.entry.piecesFolder()), sealed, w.lockUntil)
+		err = store.Add(ctx, r.in(w.entry.piecesFolder()), sealed, w.lockUntil)
+	}
+	if errors.Is(err, fs.ErrExist) { // another host's backup may need it, so it is replaced only if it is damaged
+		own := &Backup{Entry: w.entry, store: store, coders: w.repository.zstd(), key: key}
+		if _, err = own.read(ctx, new(scratch), r); isGone(err) {
+			err = store.Put(ctx, r.in(w.entry.piecesFolder()), sealed, w.lockUntil)
+		}
 	}
 	if err == nil && w.inventory.damaged[r.short()] {
 		err = store.Remove(ctx, r.in(w.entry.damagedFolder()))
