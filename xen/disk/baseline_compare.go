@@ -139,7 +139,8 @@ func (p Place) checksumsCover(d device.Device, index int, r byteRange, head *int
 	return covered, nil
 }
 
-// compareSums reports whether a block differs from its checksum. It skips blocks without one, and those known to be damaged.
+// compareSums reports whether a block differs from its checksum. It skips those known to be damaged, and those without one. But where
+// the map of holes has failed, such a block may have been a hole, and so any data in it is a change.
 func (b *Baseline) compareSums(ctx context.Context, p Place, data device.Device, head *intentlog.Head, state *intentlog.State, damaged *holes) (changed bool, err error) {
 	file, err := p.devices().Open(filepath.Join(p.Folder, sumsFile), sums.Bytes(head.Size))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -148,8 +149,9 @@ func (b *Baseline) compareSums(ctx context.Context, p Place, data device.Device,
 	if err != nil {
 		return false, err
 	}
-	blank, err := p.readBlankMap(p.devices().OpenReadOnly, state.Opening)
-	if err != nil {
+	blank, err := p.findBlankMap(p.devices().OpenReadOnly, state.Opening)
+	headerFailed := errors.Is(err, sums.ErrUnreadableMap)
+	if err != nil && !headerFailed && !errors.Is(err, sums.ErrStaleMap) {
 		return false, errors.Join(err, file.Close())
 	}
 	table := p.sumsOn(file, blank)
@@ -177,12 +179,14 @@ func (b *Baseline) compareSums(ctx context.Context, p Place, data device.Device,
 		if err := table.Read(first, want); err != nil {
 			return false, err
 		}
-		if unreliable.Has(x) || slices.Max(want) == 0 || readMedium(data, content, at) != nil {
+		mapFailed := headerFailed || blank != nil && blank.LacksBit(first)
+		if unreliable.Has(x) || slices.Max(want) == 0 && !mapFailed || readMedium(data, content, at) != nil {
 			continue
 		}
 		for i, sum := range want {
 			block := content[i*sums.Block : min(len(content), (i+1)*sums.Block)]
-			if _, skip := damaged.of[first+int64(i)]; sum != 0 && !skip && sums.Of(block) != sum {
+			differs := sum != 0 && sums.Of(block) != sum || sum == 0 && mapFailed && !device.IsBlank(block)
+			if _, skip := damaged.of[first+int64(i)]; differs && !skip {
 				return true, nil
 			}
 		}

@@ -15,6 +15,15 @@ const blankFile = "sums.blank"
 
 // openBlankMap returns the map of a closed copy, or nil if it has none that counts for its last opening.
 func (p Place) openBlankMap(open func(path string, size int64) (device.Device, error), opening uint64) (*sums.BlankMap, error) {
+	blank, err := p.findBlankMap(open, opening)
+	if errors.Is(err, sums.ErrStaleMap) {
+		return nil, nil
+	}
+	return blank, err
+}
+
+// findBlankMap is openBlankMap, but says why a map that is there does not count.
+func (p Place) findBlankMap(open func(path string, size int64) (device.Device, error), opening uint64) (*sums.BlankMap, error) {
 	path := filepath.Join(p.Folder, blankFile)
 	if !p.mayHave(blankFile) {
 		return nil, nil
@@ -27,9 +36,6 @@ func (p Place) openBlankMap(open func(path string, size int64) (device.Device, e
 		return nil, err
 	}
 	blank, err := sums.OpenBlankMap(file, opening)
-	if errors.Is(err, sums.ErrStaleMap) {
-		return nil, file.Close()
-	}
 	if err != nil {
 		return nil, errors.Join(err, file.Close())
 	}

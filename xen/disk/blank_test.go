@@ -209,6 +209,28 @@ func TestDataInAHoleOfAClosedCopyIsNoticed(t *testing.T) {
 	require.True(t, b.Changed())
 }
 
+func TestDataInAHoleIsNoticedWithADamagedMap(t *testing.T) {
+	const inHeader, inBits = 100, Sector + 100
+	for _, test := range []struct {
+		rotAt   int64
+		planted bool
+	}{{inHeader, false}, {inHeader, true}, {inBits, false}, {inBits, true}} {
+		c := newThinCopy(t)
+		require.NoError(t, c.Close())
+		if test.planted {
+			c.plant(500)
+		}
+		file, err := os.OpenFile(filepath.Join(c.place.Folder, blankFile), os.O_WRONLY, 0)
+		require.NoError(t, err)
+		_, err = file.WriteAt([]byte("rot"), test.rotAt)
+		require.NoError(t, errors.Join(err, file.Close()))
+
+		b, err := TakeBaseline(c.place, thinHead(), c.image+".baseline", 1, false)
+		require.NoError(t, errors.Join(err, b.Check(t.Context(), c.place)))
+		require.Equal(t, test.planted, b.Changed(), "%+v", test)
+	}
+}
+
 func TestDataThatBecomesAHoleIsNoticed(t *testing.T) {
 	c := newThinCopy(t)
 	c.writeBlock(500)

@@ -85,7 +85,8 @@ type BlankMap struct {
 	dirty      map[int64]bool     // by sector
 	superseded map[int64]groupSet // by page: bits of groups that the table has, perhaps not durably
 	unsynced   bool
-	unread     error // why a sector could not be read
+	unread     error   // why a sector could not be read
+	lost       []int64 // the sectors that were unreadable or damaged
 
 	syncing iolock.Mutex // as in Sums; before mu
 	failed  bool
@@ -112,6 +113,9 @@ func OpenBlankMap(d device.Device, opening uint64) (*BlankMap, error) {
 		return nil, fmt.Errorf("%w: %w", ErrUnreadableMap, err)
 	}
 	last, next := binary.LittleEndian.Uint64(head[len(mapMagic):]), binary.LittleEndian.Uint64(head[len(mapMagic)+8:])
+	if head != mapHeader(last, next) && !device.IsBlank(head[:]) {
+		return nil, errors.Join(ErrStaleMap, ErrUnreadableMap)
+	}
 	if head != mapHeader(last, next) || opening != last && opening != next {
 		return nil, ErrStaleMap
 	}
@@ -153,6 +157,18 @@ func (m *BlankMap) Load() error {
 	return m.unread
 }
 
+// LacksBit reports whether the sector with the bit of a block is unreadable or damaged.
+func (m *BlankMap) LacksBit(block int64) bool {
+	page := block / pageSums
+	if !m.covers(page) {
+		return false
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.entry(page)
+	return slices.Contains(m.lost, sectorOf(page))
+}
+
 func sectorOf(page int64) int64 { return 1 + page/mapPages }
 
 // Covers reports whether the map has room for all bits of a disk.
@@ -174,6 +190,7 @@ func (m *BlankMap) entry(page int64) *groupSet {
 		m.unread = cmp.Or(m.unread, err)
 		if err != nil || !device.IsBlank(b[:]) && *b != sealed(number, *b) {
 			clear(b[:])
+			m.lost = append(m.lost, number)
 			m.dirty[number] = true // or a later read might return bits that should have been cleared since
 		}
 		m.sectors[number] = b
