@@ -146,7 +146,7 @@ func connect(ctx context.Context, dial dialer, to model.NodeID, id string) (net.
 	switch err = json.NewDecoder(conn).Decode(&h); {
 	case err != nil:
 		err = fmt.Errorf("the other host did not describe the snapshot: %w", err)
-	case h.Error != "":
+	case h.Error != "" && len(h.Manifest.Lost) == 0: // see serve
 		err = fmt.Errorf("the other host cannot open the snapshot: %s", h.Error)
 	default:
 		return conn, &h, nil
@@ -176,6 +176,9 @@ func (s *transferService) serve(id string, conn net.Conn, answer answerer) {
 	}
 	defer snapshot.Close()
 	h := header{Manifest: snapshot.Manifest, TellsHoles: true}
+	if len(h.Manifest.Lost) > 0 { // efa71654 would drop that list, and pass the zeros off as data. Only it heeds this error.
+		h.Error = "it has lost sectors, which only an upgraded host can record"
+	}
 	if newest, found := s.newest.Load(snapshot.Owner.VM); found && newest.(taken).id == id {
 		h.Intent = newest.(taken).tracker.Intent()
 	}

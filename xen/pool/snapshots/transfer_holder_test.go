@@ -66,6 +66,19 @@ func TestFetchRenewsItsConnection(t *testing.T) {
 	require.Equal(t, 4, connections, "one for the manifest, and one for each piece")
 }
 
+func TestEarlierReleaseIsRefusedASnapshotWithLostSectors(t *testing.T) {
+	holder, s := newService(t), newService(t)
+	m := snapstore.Manifest{ID: "a", Manifest: archive.Manifest{VM: "db", Disks: []archive.Disk{{Name: "xvda", Size: chunk}}}}
+	m.Lost = []archive.Lost{{Disk: "xvda", Sectors: 1}}
+	require.NoError(t, holder.store.Create(m, func([]snapstore.Target) error { return nil }))
+	s.dial = dialerOf(holder, answer)
+	conn, h, err := connect(t.Context(), s.dial, 1, "a")
+	require.NoError(t, err)
+	require.NoError(t, conn.Close())
+	require.NotEmpty(t, h.Error, "efa71654 stops at any error")
+	require.NoError(t, s.Fetch(t.Context(), nil, "a", 1, snapstore.Options{}))
+}
+
 // checker returns one for the snapshot "a". nil stands for a holder that is unreachable.
 func checker(t *testing.T, s *transferService, others ...*transferService) *snapstore.Checker {
 	stored, err := s.store.Open("a")
