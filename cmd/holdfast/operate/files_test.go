@@ -159,7 +159,8 @@ func TestFilesOfRealFileSystems(t *testing.T) {
 	}
 	assert.Contains(t, backup.fails(0, "get", "/xvda2/data", "-"), "checksum was not verified")
 	assert.NotContains(t, snapshot.fails(0, "get", "/xvda2/data", "-"), "checksum")
-	awaitEvent(t, p.A, "began to download /xvdb2/data from the snapshot monday of db")
+	awaitEvent(t, p.A, "began to download a file or folder from the snapshot monday of db")
+	assert.NotContains(t, succeeds(t, p.A, "events"), "/xvdb2/data")
 
 	checkListings(t, snapshot)
 	checkHostileNames(t, snapshot)
@@ -233,7 +234,7 @@ func checkDamage(t *testing.T, s fileSource, data []byte) {
 	assert.Equal(t, v1.FileEntry_UNREADABLE, s.list("/xvda4")["bad"].GetKind())
 	assert.Contains(t, s.fails(exitRefused, "get", "/xvda4/bad", "-"), "may be damaged")
 	assert.Contains(t, s.fails(exitRefused, "get", "/xvda4", "-"), "may be damaged")
-	awaitEvent(t, s.at, "could not download /xvda4/bad")
+	awaitEvent(t, s.at, "could not download a file or folder")
 	assert.True(t, string(data) == s.succeeds("get", "/xvda4/data", "-"))
 }
 

@@ -100,18 +100,20 @@ func (s *Service) List(ctx context.Context, asked *connect.Request[v1.FilesReque
 	return connect.NewResponse(response), nil
 }
 
-// ReadFile implements api.FileReader. The event comes before the data, so that no download goes unrecorded.
+// ReadFile implements api.FileReader. The event comes before the data, so that no download goes unrecorded. Viewers read events,
+// so those have neither the path, which is in the log, nor the text of an error.
 func (s *Service) ReadFile(ctx context.Context, asked *v1.FilesRequest, to io.Writer) (*v1.FilesResponse, error) {
 	r, hosts, err := s.prepare(ctx, asked)
 	if err != nil {
 		return nil, err
 	}
 	r.Download = true
-	author, what := api.PrincipalOf(ctx).Name, fmt.Sprintf("%.500s from %s", r.Path, r.Source)
+	author, what := api.PrincipalOf(ctx).Name, fmt.Sprint("a file or folder from ", r.Source)
+	s.cfg.Node.Log().Info("a download begins", "user", author, "vm", asked.Vm, "path", r.Path)
 	s.cfg.Events.Action(author, asked.Vm, "", "%s began to download %s.", author, what)
 	response, err := s.askInTurn(ctx, hosts, r, to)
 	if err != nil {
-		s.cfg.Events.Action(author, asked.Vm, "", "%s could not download %s: %.500s.", author, what, messageOf(err))
+		s.cfg.Events.Action(author, asked.Vm, "", "%s could not download %s.", author, what)
 	}
 	return response, err
 }
