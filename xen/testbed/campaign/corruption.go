@@ -52,7 +52,7 @@ func (g *guest) sufferCorruption(x *write) bool {
 	}
 	g.corruption, g.data.damaged = nil, x
 	if !c.repairable {
-		w.beyondRepair = append(w.beyondRepair, x)
+		g.vm.beyondRepair = append(g.vm.beyondRepair, x)
 	}
 	for _, m := range c.hosts {
 		c.apply(m, x)
@@ -114,7 +114,7 @@ func (w *world) checkListedAsLost(what string, m *archive.Manifest) writes {
 			block := archive.Lost{Disk: x.disk, Sector: int64(x.slot) * slotSize / 512, Sectors: blockSize / 512}
 			return l == block && x.at <= m.Time.Sub(w.began)
 		}
-		damaged := slices.DeleteFunc(slices.Clone(w.beyondRepair), func(x *write) bool { return !explains(x) })
+		damaged := slices.DeleteFunc(slices.Clone(w.vm(m.VM).beyondRepair), func(x *write) bool { return !explains(x) })
 		if len(damaged) == 0 {
 			w.violate(RuleLost, "%s has given up %s, which a host had intact", what, archive.DescribeLost([]archive.Lost{l}))
 			continue

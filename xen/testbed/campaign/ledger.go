@@ -157,6 +157,9 @@ type vm struct {
 	unlisted time.Time
 	// snapshotExpiry is the setting that an operator may have given it.
 	snapshotExpiry time.Duration
+
+	// beyondRepair are the writes that have been damaged in all its copies, the oldest first.
+	beyondRepair []*write
 }
 
 // offer is data with which a VM may be created or restored. Whether a command that was interrupted has done so shows when a guest boots.
@@ -179,7 +182,6 @@ type ledger struct {
 	acknowledgedUnder map[[16]byte]writes
 
 	snapshots     []*snapshot // the oldest first
-	beyondRepair  []*write    // have been damaged in all copies, the oldest first
 	storedBackups []string    // the paths of those that operators have stored in destinations
 
 	// overrides counts how often quorum was overridden, and settledOverrides how many of these all members know of.
