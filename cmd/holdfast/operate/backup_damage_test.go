@@ -218,7 +218,7 @@ func TestBackupsFromBeforeALossAreKept(t *testing.T) {
 		awaitBackup(g.W, "a")
 		require.NoFileExists(t, damaged)
 		succeeds(t, g.W, "set", "db", "backup-to=off")
-		time.Sleep(10 * time.Second) // for the record to follow
+		time.Sleep(10 * time.Second) // of virtual time: the scheduler looks every two seconds, and no status shows that it has
 		succeeds(t, g.W, "set", "db", "backup-to=nas")
 		awaitBackup(g.W, "a")
 		awaitBackup(g.W, "a")

@@ -53,7 +53,7 @@ type salvager struct {
 type badBlock struct {
 	*disk.Remains
 	data []byte // nil until it is found
-	// badOn are the hosts whose copy has had a bad block there too. Other data that they have later is from a later write.
+	// badOn are the hosts whose copy has had a bad block there too. Once the guest has written there, they have only its data.
 	badOn model.NodeSet
 }
 

@@ -169,7 +169,7 @@ func (s *salvager) ask(host model.NodeID, h holders, blocks []*badBlock, missing
 			b.data = b.Complete(data)
 			delete(missing, b)
 			continue
-		case slices.Contains(reply.Bad, b.Number), b.badOn.Has(host):
+		case slices.Contains(reply.Bad, b.Number), b.badOn.Has(host) && !s.untouched(b.at(), sums.Block):
 			said.bad, b.badOn = said.bad.With(host), b.badOn.With(host)
 		case slices.Contains(reply.Different, b.Number), matches && fromCopy:
 			said.different = said.different.With(host)
