@@ -15,6 +15,8 @@ type busy struct {
 // span is the blocks from first to last.
 type span struct{ first, last int64 }
 
+func (s span) has(block int64) bool { return s.first <= block && block <= s.last }
+
 func (b *busy) init() { b.ended = sync.NewCond(&b.mu) }
 
 // take waits until nobody has any of the blocks, and has them until release.

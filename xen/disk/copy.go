@@ -58,7 +58,7 @@ type Copy struct {
 	holes holes
 	busy  busy
 
-	unblinding busy // of extents, not of blocks
+	unblinding, examining busy // of extents, not of blocks
 
 	referee Referee // may be nil
 	saver   *Saver
@@ -215,11 +215,11 @@ func (c *Copy) Write(sector uint64, b []byte, durable bool) error {
 	return c.WriteSummed(sector, sums.Data{Bytes: b}, durable)
 }
 
-// ChecksumsCached reports whether a write of these sectors would find its checksums in memory, and need not wait for the log. It
-// never waits for a device.
+// ChecksumsCached reports whether a write of these sectors would find its checksums in memory, and need not wait for the log or for a
+// read. It never waits for a device.
 func (c *Copy) ChecksumsCached(sector uint64, count uint32) bool {
 	s, _, _ := c.span(int64(sector)*Sector, int(count)*Sector)
-	return c.sums.Cached(s.first, s.last) && !c.isSecured(s)
+	return c.sums.Cached(s.first, s.last) && !c.isSecured(s) && c.isExamined(s)
 }
 
 // WriteSummed is like Write, and keeps the sums that come with the bytes.
@@ -227,6 +227,9 @@ func (c *Copy) WriteSummed(sector uint64, d sums.Data, durable bool) error {
 	at := int64(sector) * Sector
 	c.judgeEdges(at, len(d.Bytes))
 	s, _, _ := c.span(at, len(d.Bytes))
+	if err := c.examine(s); err != nil {
+		return err
+	}
 	c.busy.take(s)
 	defer c.busy.release(s)
 	return c.writeTaken(at, d, durable)

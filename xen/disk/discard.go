@@ -42,6 +42,9 @@ func (c *Copy) Discard(sector uint64, count uint32, durable bool) error {
 // neighbouring block is written, which is no fault of the disk.
 func (c *Copy) discardBlocks(at, size int64) error {
 	s, _, _ := c.span(at, int(size))
+	if err := c.examine(s); err != nil {
+		return err
+	}
 	c.busy.take(s)
 	defer c.busy.release(s)
 	if err := c.beginWrite(s); err != nil {

@@ -116,6 +116,7 @@ func newCopy(p Place, head intentlog.Head) *Copy {
 	c.judging.init()
 	c.hinted = model.NewBitmap(int(head.Extents))
 	c.unblinding.init()
+	c.examining.init()
 	return c
 }
 

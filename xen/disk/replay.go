@@ -38,6 +38,8 @@ var ErrNewerThanJournal = errors.New("a disk has blocks that are neither from it
 type Saver struct {
 	MayBeNewer func(at int64) bool
 	Save       func([]Version) error
+	// SaveUnvouched is needed only after ExamineBeforeWrites.
+	SaveUnvouched func(contradicted, others []Version) error
 }
 
 // SetSaver must precede the replay of journals. Without it, BeforeReplay does nothing.

@@ -53,6 +53,7 @@ type scrubProgress struct {
 	verified      time.Time
 	unverified    model.Bitmap // the extents that have not been found intact since then
 	unchecksummed model.Bitmap // the extents that may lack checksums
+	examined      model.Bitmap // see ExamineBeforeWrites; nil: no extent needs that
 	unsaved       bool
 }
 
@@ -85,6 +86,7 @@ func (s *scrubProgress) noteUnchecksummed(x uint32) {
 }
 
 func (s *scrubProgress) noteVerified(x uint32) {
+	s.noteExamined(x)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.unchecksummed.Clear(x)
@@ -140,6 +142,13 @@ func (c *Copy) SurveyExtent(x uint32) error {
 		c.scrub.noteChecksummed(x)
 	}
 	return nil
+}
+
+// ScrubUnsaved reports whether SaveScrub has anything to save. It never waits for a device.
+func (c *Copy) ScrubUnsaved() bool {
+	c.scrub.mu.Lock()
+	defer c.scrub.mu.Unlock()
+	return c.scrub.unsaved
 }
 
 // SaveScrub makes the progress of the scrub durable, with the checksums that it has stored. It must not be called concurrently.

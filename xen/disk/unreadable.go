@@ -64,8 +64,8 @@ func (c *Copy) noteUnreadable(s span) {
 	}
 }
 
-// TakeUnreadable returns the extents in which the device has failed a Read since the last call. Finding their bad blocks takes too
-// long for a reader, and is left to ScrubExtent.
+// TakeUnreadable returns the extents in which the device has failed a Read since the last call, or a write has found suspect blocks.
+// Finding their bad blocks takes too long for a guest, and is left to ScrubExtent.
 func (c *Copy) TakeUnreadable() (extents []uint32) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

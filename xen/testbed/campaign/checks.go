@@ -129,7 +129,7 @@ func (w *world) checkDisks() {
 	wanted := writes{}
 	for _, d := range w.datasets {
 		for x := range w.unsaved(d, d.kept) {
-			if w.noteOverwritten(x); !x.destroyed && !d.temporary {
+			if !x.destroyed && !d.temporary {
 				wanted[x] = true
 			}
 		}

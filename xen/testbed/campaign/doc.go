@@ -91,8 +91,7 @@
 //     later writes, unless its recovery copy has counted some and can be reached. Those that a disk still has must be kept, and named
 //     in a to-do.
 //   - A write that only a restored host had, in a volume that is newer than its records, may be kept as a saved version of its block.
-//     If it contradicts the restored checksum it cannot be told from rot, and needs no to-do. If the VM's other home has been off since
-//     the image was taken, a block device does not reveal the restore, so a guest may overwrite that block before it is saved.
+//     If it contradicts the restored checksum it cannot be told from rot, and needs no to-do.
 //     A VM that is started from such a volume need neither reply nor have equal copies while both its hosts report a block that they cannot read,
 //     and another copy is kept or an operator has last chosen the restored one. At level none, the report of its only host is enough.
 //     While only that copy is in sync, a backup may list the blocks as lost that were written between the image and the restore.

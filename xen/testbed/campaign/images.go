@@ -125,28 +125,6 @@ func (w *world) noteUnrecorded(m *machine) {
 	others := slices.DeleteFunc(slices.Clone(w.machines), func(other *machine) bool { return other == m })
 	for _, x := range w.onDisks([]*machine{m}, durableData).without(w.onDisks(others, durableData)) {
 		x.unrecorded = true
-		if m.blockDevices && x.isByGuest() && w.partnerStoppedWithImage(m, x.vm) {
-			x.unrevealedOn = m
-		}
-	}
-}
-
-// partnerStoppedWithImage reports whether a VM's other home has been off from about the time of a machine's image until now.
-func (w *world) partnerStoppedWithImage(m *machine, v *vm) bool {
-	other := w.configs[v.name].Homes.Other(m.number())
-	return slices.ContainsFunc(w.machines, func(partner *machine) bool {
-		return partner.number() == other && partner.off && partner.powerLostAt.Sub(m.image.taken).Abs() < countTime
-	})
-}
-
-// noteOverwritten releases the pool from an unrevealed write once a guest's later write has taken its place on the restored host.
-func (w *world) noteOverwritten(x *write) {
-	if x.destroyed || x.unrevealedOn == nil {
-		return
-	}
-	for later := range w.onDisks([]*machine{x.unrevealedOn}, dataFiles) {
-		sameSlot := later.isByGuest() && later.vm == x.vm && later.disk == x.disk && later.slot == x.slot
-		x.destroyed = x.destroyed || sameSlot && later.at > x.at && !later.unrecorded
 	}
 }
 

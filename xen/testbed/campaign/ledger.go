@@ -40,8 +40,6 @@ type write struct {
 	untraceable bool
 	// unrecorded says that only a restored host had it, and that the image has replaced the records which showed that.
 	unrecorded bool
-	// unrevealedOn is that host, if the write is on a block device, and the other copy is no newer than the image. No resync looks for it.
-	unrevealedOn *machine
 	// afterDiscard says that the rest of its slot was discarded before it.
 	afterDiscard bool
 	fromDom0     bool

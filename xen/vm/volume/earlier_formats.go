@@ -47,6 +47,6 @@ func (s *scrubber) survey() error {
 		}
 		batch = firstExtents(candidates, batch[len(batch)-1]+1, surveyBatch)
 	}
-	s.surveyed, s.filling = true, candidates != nil
+	s.surveyed = true
 	return nil
 }

@@ -160,8 +160,8 @@ type opener struct {
 	owner  claim.Owner
 	claims *claim.Table
 	access *claim.Access
-	// replaySaver is that of the Volume.
-	replaySaver func(*geometry) *disk.Saver
+	// saver is that of the Volume.
+	saver func(*geometry) *disk.Saver
 
 	baselinePath string
 	record       openRecord
@@ -171,6 +171,7 @@ type opener struct {
 	place    disk.Place
 	copy     *disk.Copy        // the open one, even if the loop does not know of it yet, or any more
 	journal  *recovery.Journal // of that copy, if it is open as a recovery copy
+	examined model.Bitmap      // see disk.Copy.ExamineBeforeWrites
 	attached attachment
 	paired   pairedRestore
 	upToDate bool // this daemon has had the copy open, or has made sure that it is still the pool's
@@ -202,7 +203,8 @@ func (o *opener) open(r *role) (*disk.Copy, *model.CopyRecord, error) {
 	}
 	o.place.Beside, o.changesDecided = false, false // the write-intent log and the record have that now
 	o.env.Failed("remove the baseline of the copy", disk.DropBaseline(o.place))
-	c.SetSaver(o.replaySaver(&r.geometry))
+	c.SetSaver(o.saver(&r.geometry))
+	o.examined = c.ExamineBeforeWrites(o.examined)
 	if err := o.replay(c); errors.Is(err, disk.ErrNewerThanJournal) {
 		o.cfg.Node.Log().Warn("the copy counts as stale", "vm", o.env.Name, "reason", err)
 		o.env.Failed("close the copy", c.Abandon())

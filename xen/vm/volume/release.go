@@ -69,7 +69,7 @@ func (o *opener) settleClosed(g *geometry, head *intentlog.Head, want intentlog.
 	if c.Lost() { // its disks may be newer than the journal
 		return errors.Join(errUnapplied, c.Abandon())
 	}
-	c.SetSaver(o.replaySaver(g))
+	c.SetSaver(o.saver(g))
 	if err := o.held.Replay(c); err != nil {
 		return errors.Join(err, c.Abandon())
 	}

@@ -121,11 +121,12 @@ func (v *Volume) mayBeLeftOutOfImage(g *geometry) func(at int64) bool {
 	}
 }
 
-// replaySaver saves what the replay of a journal overwrites on such devices.
-func (v *Volume) replaySaver(g *geometry) *disk.Saver {
+// saver saves what a journal or a guest overwrites on such devices.
+func (v *Volume) saver(g *geometry) *disk.Saver {
 	return &disk.Saver{
-		MayBeNewer: v.mayBeLeftOutOfImage(g),
-		Save:       func(versions []disk.Version) error { return v.save(g, ownUnrecorded, versions...) },
+		MayBeNewer:    v.mayBeLeftOutOfImage(g),
+		Save:          func(versions []disk.Version) error { return v.save(g, ownUnrecorded, versions...) },
+		SaveUnvouched: func(contradicted, others []disk.Version) error { return v.saveOwn(g, contradicted, others) },
 	}
 }
 

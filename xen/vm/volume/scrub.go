@@ -67,7 +67,7 @@ type scrubber struct {
 	geometry geometry // at the beginning of the pass
 
 	surveyed  bool
-	filling   bool      // some extents lack checksums
+	filling   bool      // some extents lack checksums, or the saved progress may say so
 	requests  backoff   // to the engine or the other host, to compare those
 	fillFrom  uint32    // the next one that is read for its checksums
 	next      uint32    // the next extent of the round
@@ -201,6 +201,7 @@ func (s *scrubber) pass(suspects []uint32) error {
 
 func (s *scrubber) begin(c *disk.Copy) error {
 	s.next, s.savedAt, s.securedAt = c.FirstUnverified(), time.Now(), time.Now()
+	s.filling = c.ScrubUnsaved() || c.Unchecksummed() != nil // a resync may give the extents their checksums, or has already
 	return nil
 }
 

@@ -97,7 +97,7 @@ func (s *Store) New(env *vmenv.Env, definition hypervisor.Definition, account *b
 	owner := claim.Owner{Name: definition.Name, VM: env.ID, Past: n.Pool().Past(env.ID)}
 	v.opener = &opener{
 		queue: n.NewWorker(), store: s, cfg: &s.cfg, env: env, held: &v.held.writes, baselinePath: s.baselinePath(env.Name),
-		owner: owner, claims: s.claims, access: devicesOf(s.placeOf(owner)), replaySaver: v.replaySaver,
+		owner: owner, claims: s.claims, access: devicesOf(s.placeOf(owner)), saver: v.saver,
 	}
 	v.opener.place = v.placeFor(v.geometry)
 	if earlier := s.releasing[env.Name]; earlier != nil { // a forgotten VM had the name, and so the folder
