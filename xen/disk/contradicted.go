@@ -55,15 +55,21 @@ func (c *Copy) Unvouched(at int64, size int, replacement []byte, mayBeNewer func
 		return nil, nil, nil
 	}
 	s, begin, end := c.span(at, size)
+	if len(replacement) == 0 && len(c.holes.within(s)) == 0 && c.Sparse(begin, end-begin) { // zeros replace zeros
+		return nil, nil, nil
+	}
+	return c.unvouched(at, size, func(block Version) bool { return changes(block, at, size, replacement) }, mayBeNewer)
+}
+
+// unvouched is Unvouched for the blocks that isReplaced selects.
+func (c *Copy) unvouched(at int64, size int, isReplaced func(Version) bool, mayBeNewer func(at int64) bool) (contradicted, others []Version, err error) {
+	s, begin, end := c.span(at, size)
 	c.busy.take(s)
 	defer c.busy.release(s)
 	bad := c.holes.within(s)
 	valid, err := c.validSums(s, bad)
 	if err != nil || len(valid) == 0 && !mayBeNewer(begin) && !mayBeNewer(end-1) {
 		return nil, nil, err
-	}
-	if len(replacement) == 0 && len(bad) == 0 && c.Sparse(begin, end-begin) { // zeros replace zeros
-		return nil, nil, nil
 	}
 	stored, digests, err := c.sums.readBoth(s)
 	if err != nil {
@@ -86,7 +92,7 @@ func (c *Copy) Unvouched(at int64, size int, replacement []byte, mayBeNewer func
 		}
 		hint := cmp.Or(digests[i], stored[i], unknownHint)
 		switch {
-		case !changes(block, at, size, replacement):
+		case !isReplaced(block):
 		case device.IsBlank(block.Data) && (!c.isOutside(from) || valid[number] == 0 && hint&^digestTag == unknownHint):
 		case valid[number] != 0 && sums.Of(block.Data) != valid[number]:
 			contradicted = append(contradicted, block)

@@ -21,12 +21,13 @@ func (c *Copy) ExamineBeforeWrites(examined model.Bitmap) model.Bitmap {
 	if len(examined) != len(c.blind) {
 		examined = model.NewBitmap(int(c.head.Extents))
 	}
-	examined.Union(c.blind) // they are in the write intent, so a resync saves what it replaces there
+	// Without valid checksums nothing hides a later write there. Either the guest runs on with it, or a resync saves it.
+	examined.Union(c.blind)
 	c.scrub.examined = examined
 	return examined
 }
 
-// examine must precede a change to some blocks, which the caller has not taken. It fails if one of them has to be saved, and cannot be.
+// examine must precede a change to some blocks or to their checksums, which the caller has not taken. It fails if one of them has to be saved, and cannot be.
 func (c *Copy) examine(s span) error {
 	for x, last := c.extentsOf(s); x <= last; x++ {
 		if !c.scrub.needsExamination(x) {
@@ -49,20 +50,20 @@ func (c *Copy) examineExtent(x uint32, changing span) error {
 		c.scrub.noteExamined(x)
 		return nil
 	}
-	// In an extent that has all its checksums, only zeros have none.
+	// Data without a checksum is suspect only where all data had one.
 	hasAllChecksums := c.scrub.isChecksummed(x)
-	contradicted, others, err := c.Unvouched(at, size, nil, func(int64) bool { return hasAllChecksums })
+	contradicted, others, err := c.unvouched(at, size, func(Version) bool { return true }, func(int64) bool { return hasAllChecksums })
 	if err != nil {
 		return err
 	}
 	if found := slices.Concat(contradicted, others); len(found) > 0 {
+		c.noteUnreadable(c.blocksOf(x)) // so that the scrubber comes to the extent now
 		if err := c.saver.SaveUnvouched(contradicted, others); err != nil {
 			if slices.ContainsFunc(found, func(v Version) bool { return changing.has(v.At / sums.Block) }) {
 				return err
 			}
 			return nil // the next write tries again
 		}
-		c.noteUnreadable(c.blocksOf(x)) // so that the scrubber comes to the extent now
 	}
 	c.scrub.noteExamined(x)
 	return nil

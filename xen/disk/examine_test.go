@@ -86,6 +86,22 @@ func TestWritesThatAreNewerThanTheRecordsAreSavedFirst(t *testing.T) {
 	}
 }
 
+func TestZerosThatAreNewerThanTheRecordsAreSaved(t *testing.T) {
+	r := newRestoredCopy(t)
+	r.writeToDevice(t, 1, 0)
+	require.NoError(t, r.Write(blockSectors, filledBlock(9), false))
+	require.Equal(t, []Version{{sums.Block, filledBlock(0)}}, r.contradicted)
+}
+
+func TestScrubDoesNotHideAWriteToFreeSpace(t *testing.T) {
+	for _, store := range []bool{false, true} {
+		r := newRestoredCopy(t)
+		require.NoError(t, r.ScrubExtent(0, store))
+		require.NoError(t, r.Write(2*blockSectors, filledBlock(9), false))
+		require.Equal(t, []Version{{2 * sums.Block, filledBlock(3)}}, r.others)
+	}
+}
+
 func TestOnlyAWriteToAnUnsavedBlockFails(t *testing.T) {
 	r := newRestoredCopy(t)
 	r.full = errors.New("no room")

@@ -188,6 +188,11 @@ func (c *Copy) scrubRead(r *extentRead, err error, store bool) error {
 		return err
 	}
 	complete := r.missing(c.maybeUnallocated) == nil
+	if !complete { // what follows would hide that the extent had all its checksums
+		if err := c.examine(r.blocks); err != nil {
+			return err
+		}
+	}
 	if store {
 		if complete, err = c.storeMissing(r); err != nil {
 			return err

@@ -73,8 +73,18 @@ func Mounted(t *testing.T, device string, use func(dir string)) {
 	t.Helper()
 	dir := t.TempDir()
 	Run(t, "mount", device, dir)
-	defer Run(t, "umount", dir)
+	defer unmount(t, device, dir)
 	use(dir)
+}
+
+func unmount(t *testing.T, device, dir string) {
+	t.Helper()
+	Run(t, "umount", dir)
+	// A mount namespace that another test has made meanwhile keeps the file system mounted, and writes to it when it ends.
+	require.Eventually(t, func() bool {
+		fd, err := unix.Open(device, unix.O_RDONLY|unix.O_EXCL|unix.O_CLOEXEC, 0)
+		return err == nil && unix.Close(fd) == nil
+	}, time.Minute, 10*time.Millisecond, "%s is still mounted", device)
 }
 
 // Files are texts by their paths, which begin with a slash.
@@ -93,11 +103,6 @@ func (files Files) WriteTo(t *testing.T, dir string) {
 func (files Files) Store(t *testing.T, device string) {
 	t.Helper()
 	Mounted(t, device, func(dir string) { files.WriteTo(t, dir) })
-	// A mount namespace that another test has made meanwhile keeps the file system mounted, and writes to it when it ends.
-	require.Eventually(t, func() bool {
-		fd, err := unix.Open(device, unix.O_RDONLY|unix.O_EXCL|unix.O_CLOEXEC, 0)
-		return err == nil && unix.Close(fd) == nil
-	}, time.Minute, 10*time.Millisecond, "%s is still mounted", device)
 }
 
 // ReadAll returns the files below a directory.
