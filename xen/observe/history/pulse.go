@@ -50,7 +50,7 @@ func openPulse(state string, s *store.Store) *pulseFile {
 // write never waits. It replaces a pulse that the disk has not taken yet.
 func (f *pulseFile) write(p storedPulse, durable bool) {
 	if f.writtenAt.IsZero() {
-		f.worker.Add(func() { f.history.Commit() }) // the run's first entry is about to be the only place that has the previous pulse
+		f.commitHistory() // the run's first entry is about to be the only place that has the previous pulse
 	}
 	f.due.Store(&p)
 	if f.writtenAt = time.Now(); durable {
@@ -59,6 +59,9 @@ func (f *pulseFile) write(p storedPulse, durable bool) {
 	}
 	f.worker.AddOnce("write", f.store)
 }
+
+// commitHistory has the entries so far made durable before the next pulse. It does not wait.
+func (f *pulseFile) commitHistory() { f.worker.AddOnce("commit", func() { f.history.Commit() }) }
 
 // store ignores errors. A system disk that fails is reported by its sensor, and a pulse that is old only moves the beginning of an outage.
 func (f *pulseFile) store() {

@@ -59,15 +59,16 @@ type Recorder struct {
 	node  Node
 	pulse *pulseFile
 
-	run      timeline.Entry
-	started  time.Time     // when the run began, with the monotonic clock
-	month    time.Time     // some time in that of its present file
-	ahead    time.Duration // of the pool's clock
-	due      bool          // a look is queued
-	lookedAt time.Time
-	applied  uint64 // of the log, when that was last current
-	listed   bool   // the pool, since this member last became the leader
-	wrote    bool   // since the last pulse
+	run        timeline.Entry
+	started    time.Time     // when the run began, with the monotonic clock
+	month      time.Time     // some time in that of its present file
+	ahead      time.Duration // of the pool's clock
+	due        bool          // a look is queued
+	lookedAt   time.Time
+	applied    uint64 // of the log, when that was last current
+	wasCurrent bool   // at the last look
+	listed     bool   // the pool, since this member last became the leader
+	wrote      bool   // since the last pulse
 
 	powerDownAt time.Time // when one was last in progress
 
@@ -93,6 +94,7 @@ func NewRecorder(cfg Config) *Recorder {
 	}
 	cfg.Node.OnNotice(func(n *model.Notice) {
 		r.noteDiskNotice(n)
+		r.noteFenced(n)
 		if !r.due {
 			r.due = true
 			cfg.Node.Soon(func() { r.due = false; r.look() })

@@ -60,10 +60,14 @@ func (r *Recorder) lookAtVMs(m *moment) {
 		}
 	}
 	for _, c := range n.Pool().VMs() {
+		// A qualification crashes its guest on purpose, and nobody depends on that.
+		if r.vms[c.VM] == nil && node.ProbeName.MatchString(n.VMName(c.VM)) {
+			continue
+		}
 		g := r.cfg.Guests.Find(c.VM)
 		if r.vms[c.VM] == nil && (m.current || g.Runs() || c.Recovery == n.Self()) { // a log that is behind may have VMs that are long gone
 			v := &vm{identity: r.identify(c.VM)}
-			if m.current && c.Cause == pool.KindCreate {
+			if m.current && (r.wasCurrent || c.Cause == pool.KindCreate) {
 				v.created, v.createdAt = v.entryOf(&c, false), m.now
 			}
 			r.vms[c.VM] = v
@@ -72,6 +76,7 @@ func (r *Recorder) lookAtVMs(m *moment) {
 			r.lookAtVM(m, v, &c, g)
 		}
 	}
+	r.wasCurrent = m.current
 }
 
 func (r *Recorder) identify(id model.VMID) timeline.Identity {
@@ -87,14 +92,15 @@ func (r *Recorder) lookAtVM(m *moment, v *vm, c *pool.Config, g *guest.VM) {
 		r.write(m.now, timeline.Entry{Diverged: &v.identity})
 	}
 	v.diverged = diverged
+	// Its host may have been lost before it could tell anybody of the VM, and missed only much later. Quorum may have gone with it.
+	unreported := v.recordedAt.IsZero() && !v.createdAt.IsZero()
+	if unreported && !m.reached.Has(c.Primary) && m.now.Sub(v.createdAt) < n.Silence(c.Primary)+time.Second {
+		r.record(v, v.createdAt, v.created)
+	}
 	standsIn := !m.reached.Has(c.Primary) && (c.Hosts().Has(self) || n.Leader() == self) && m.current
 	reported := v.reports
 	if v.reports = c.Primary == self || standsIn; !v.reports && !reported {
 		return
-	}
-	// Its host may have been lost before it could tell anybody of the VM, and missed only much later.
-	if standsIn && v.recordedAt.IsZero() && !v.createdAt.IsZero() && m.now.Sub(v.createdAt) < n.Silence(c.Primary)+time.Second {
-		r.record(v, v.createdAt, v.created)
 	}
 	_, restarts := guest.PendingRestart(n, c.VM)
 	e := v.entryOf(c, restarts)
@@ -133,6 +139,19 @@ func (r *Recorder) lookAtVM(m *moment, v *vm, c *pool.Config, g *guest.VM) {
 	}
 }
 
+// noteFenced records the end of a guest on shared storage from which the pool has taken its VM. Unlike a mirrored one, it has served
+// until now, and a planned move would have ended it first.
+func (r *Recorder) noteFenced(notice *model.Notice) {
+	v := r.vms[notice.VM]
+	if notice.Kind != model.NoticeFenced || v == nil || !v.recorded.Shared || v.recorded.Off {
+		return
+	}
+	e := v.recorded
+	e.Serving, e.Writes = false, false
+	e.Reason, e.Failure = "the pool had given it to another host", true
+	r.record(v, time.Now(), e)
+}
+
 // entryOf returns what the log says of a VM.
 func (v *vm) entryOf(c *pool.Config, restarts bool) timeline.VM {
 	return timeline.VM{
@@ -146,6 +165,9 @@ func (r *Recorder) record(v *vm, since time.Time, e timeline.VM) {
 		v.recordedAt = since
 	}
 	r.write(v.recordedAt, timeline.Entry{VM: &e})
+	if e.Serving && !v.recorded.Serving { // its failover is over, and no power cut must hide that it has acknowledged writes again
+		r.pulse.commitHistory()
+	}
 	v.recorded = e
 	v.recorded.Booted, v.recorded.Dropped, v.recorded.Choice = false, false, timeline.Choice{}
 }
@@ -207,6 +229,9 @@ func (r *Recorder) judgeGuest(m *moment, v *vm, c *pool.Config, s guest.Service,
 	switch {
 	case !waitsSince.IsZero() && m.now.Sub(waitsSince) >= minWait:
 		e.Reason, e.Failure = reason, !mayBePlanned || !r.isPlanned(m, v, c) || m.now.Sub(waitsSince) >= maxStart
+		if !v.recorded.Serving && e.Gen != v.recorded.Gen { // the wait is on record, and the log's news must not be dated back to it
+			return m.now
+		}
 		return waitsSince
 	case !v.blockedSince.IsZero() && !v.recorded.Serving:
 		e.Reason, e.Failure = v.recorded.Reason, v.recorded.Failure

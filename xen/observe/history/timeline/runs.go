@@ -115,7 +115,8 @@ func (r *run) findEnd(window span, all []*run, silences []*silence) {
 			left = earlier(left, s.start)
 		case s.Over || s.Left || !within(s.start) || isSign(s.overAt) || s.start.Before(alive.Add(-heartbeatSlack)):
 		default: // nothing was heard of it afterwards
-			silent, exact = silent || !s.Relayed, exact || s.Exact
+			refuted := !s.lasts() && s.start.Before(alive) // an observer that has no link to it hears only through others that it is back
+			silent, exact = silent || !s.Relayed && !refuted, exact || s.Exact
 			if r.plan == "" && s.Exact {
 				r.plan = s.Plan
 			}

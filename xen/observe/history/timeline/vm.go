@@ -226,7 +226,9 @@ func (f *follower) take(c change) {
 		f.boot = here
 	}
 	if !vm.Serving {
-		if !f.serves(c.at) { // the host that it has left may speak after the one that it went to
+		if vm.Off {
+			f.reason = ""
+		} else if !f.serves(c.at) { // the host that it has left may speak after the one that it went to
 			f.reason = cmp.Or(vm.Reason, f.reason)
 		}
 		if vm.Failure && !f.serves(c.at) && !f.latest.Off && !f.removed {
@@ -375,7 +377,8 @@ func (f *follower) classify(at time.Time) (state, string) {
 		if at.Before(host.until) {
 			continue
 		}
-		if host.plan == Drill || host.plan == Update {
+		diedWithHost := f.guests[host] != nil && host.fate() == wentDown // an update moves or ends its guests before a reboot
+		if host.plan == Drill || host.plan == Update && !diedWithHost {
 			o.excuse, f.reason = host.plan, host.fate().of(host.Name)
 		} else {
 			f.fail(at, host.fate().of(host.Name), false)
