@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
 	"holdfast/xen/disk/archive"
 )
@@ -48,15 +47,14 @@ func (w *world) newestBackup(vm string) (string, error) {
 	return filepath.Base(paths[len(paths)-1]), nil
 }
 
-// readBackup returns the disks and the instant of a backup, and demands that it is complete.
-func (w *world) readBackup(path string) (s diskState, instant time.Time) {
+// readBackup returns the disks and the manifest of a backup, and demands that it is complete.
+func (w *world) readBackup(path string) (s diskState, manifest archive.Manifest) {
 	data, err := w.tarOf(path)
 	if err != nil {
 		w.violate(RuleStale, "%s is no complete backup: %v", path, err)
-		return nil, instant
+		return nil, manifest
 	}
-	s, manifest := w.decodeBackup(path, data)
-	return s, manifest.Time
+	return w.decodeBackup(path, data)
 }
 
 // decodeBackup is readBackup for the content of a tar file.
@@ -91,11 +89,14 @@ func (w *world) effectOfStoredBackup(op *operation) func() bool {
 			return false
 		}
 		path := paths[len(paths)-1]
-		s, instant := w.readBackup(path)
-		if instant.Before(op.began) {
+		s, manifest := w.readBackup(path)
+		if manifest.Time.Before(op.began) {
 			return false // it is another operation's
 		}
-		w.checkInstant(path, s, op, instant)
+		for x := range w.checkListedAsLost(path, &manifest) { // the backup has zeros there, and says so
+			s[x.disk][x.slot] = x
+		}
+		w.checkInstant(path, s, op, manifest.Time)
 		w.storedBackups = append(w.storedBackups, path)
 		return true
 	}

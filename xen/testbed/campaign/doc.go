@@ -117,13 +117,14 @@
 //   - In a pool with far members, it may report a machine that never returns 20 s late.
 //   - It may call a VM up while such a port keeps its carrier and drops frames, if the VM's other home has no daemon to probe it.
 //   - It may report the copy on a drive that was replaced at any later time, because a VM that is off does not open it.
+//     It may report a failure again if the VM has not replied since the last fault, and still does not.
 //   - It may leave out a VM that was removed, and that only one side of a split brain has. Where both sides serve a VM, the
 //     pauses between their replies are no outages.
 //   - It may miss replies in the last second of a daemon. An I/O error for a block that has rotted ends a wait, as a reply does.
 //     So does a slow answer to one of the four requests around a discard, after a block has rotted.
 //   - It need not name the writes of a VM that was removed while its host was cut off, as a loss of the next VM with that name.
 //   - If a VM boots without a command after a machine has returned from an image, the history need not name a write that this has
-//     destroyed, that only the restored host had, or that the image is too young to reveal.
+//     destroyed, that only the restored host had, that the image is too young to reveal, or that is on a device which is not recognized.
 //     Nor need it name one that the VM has again after a split brain. The loss of a VM that is down at the end may be undecided.
 //   - No traffic is redirected through a remote host, which has no replication link.
 //   - A block rots only if another host has it intact, and only after the pool has had 5 s at rest to make checksums. Wrong data is

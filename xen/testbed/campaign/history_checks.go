@@ -3,6 +3,7 @@ package campaign
 import (
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -10,6 +11,7 @@ import (
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/core/health"
 	"holdfast/xen/core/node"
+	"holdfast/xen/core/todo"
 	"holdfast/xen/observe/history/timeline"
 )
 
@@ -20,7 +22,7 @@ const precision = node.DefaultFailureDetection + node.PollInterval + retryInterv
 
 func (w *world) judgeHistory(a *answer) {
 	for _, i := range a.incidents {
-		if !i.Planned && !w.mayFail(i.Start.AsTime()) && !w.followsChoice(i) && !w.beginsWithReplacedDrive(i) {
+		if !i.Planned && !w.mayFail(firstFailure(i)) && !w.followsChoice(i) && !w.beginsWithReplacedDrive(i) && !w.beginsWithLastingFault(i) {
 			w.refute("the incident %q begins at %s, without a fault or a choice", i.Title, w.clock(i.Start.AsTime()))
 		}
 	}
@@ -45,6 +47,15 @@ func (w *world) refute(format string, args ...any) {
 	w.violate(RuleHistory, format, args...)
 }
 
+// firstFailure returns when an incident began, unless that was with a drill. It is then the next cause that needs a fault.
+func firstFailure(i *v1.Incident) time.Time {
+	first := slices.IndexFunc(i.Causes, func(c *v1.Incident_Cause) bool { return !strings.HasSuffix(c.Text, "was reset for a drill") })
+	if first > 0 && i.Causes[0].Start.AsTime().Equal(i.Start.AsTime()) {
+		return i.Causes[first].Start.AsTime()
+	}
+	return i.Start.AsTime()
+}
+
 // mayFail reports whether a fault accounts for a failure that the history dates to some time. That may be the last pulse before it.
 func (w *world) mayFail(at time.Time) bool {
 	return slices.ContainsFunc(w.faulty, span{at.Add(-precision), at.Add(timeline.PulseInterval)}.overlaps)
@@ -66,6 +77,23 @@ func (w *world) beginsWithReplacedDrive(i *v1.Incident) bool {
 	}
 	v, m := w.vms[i.Causes[0].Vm], w.named(i.Causes[0].Member)
 	return v != nil && m != nil && v.driveReplaced && v.current.host == m
+}
+
+// beginsWithLastingFault reports whether the first cause of an incident is about a VM for which staysDown holds.
+func (w *world) beginsWithLastingFault(i *v1.Incident) bool {
+	return len(i.Causes) > 0 && w.vms[i.Causes[0].Vm] != nil && w.staysDown(w.vms[i.Causes[0].Vm], i.Start.AsTime())
+}
+
+// staysDown reports whether a VM has not replied from the last fault before some time until well after it. That fault may have left it
+// without a usable copy, which outlasts heal, and shows again with each attempt to start it.
+func (w *world) staysDown(v *vm, at time.Time) bool {
+	for _, fault := range slices.Backward(w.faulty) {
+		if fault.start.Before(at) {
+			since := span{fault.start.Add(precision), at.Add(precision)}
+			return !slices.ContainsFunc(v.replies, func(r *reply) bool { return since.has(r.start) })
+		}
+	}
+	return false
 }
 
 // story is what the history says of one VM.
@@ -195,7 +223,7 @@ func (s story) checkPeriods() {
 			}
 		case replies:
 			wrong = "it replied"
-		case p.State == v1.VMAvailability_Period_UNPLANNED && !s.mayFail(during.start):
+		case p.State == v1.VMAvailability_Period_UNPLANNED && !s.mayFail(during.start) && !s.staysDown(s.vm, during.start):
 			wrong = "there was no fault"
 		}
 		if wrong != "" {
@@ -431,11 +459,13 @@ func (s story) checkLosses() map[*reply]bool {
 				continue
 			}
 			if s.overrides > 0 && final[x] { // the other side of a split brain has prevailed
+				lost[r] = successor.started.After(lastReply[r.guest].start) // but the VM has run without the write meanwhile
 				continue
 			}
 			lost[r] = true
 			// An image may have taken the write with it. That shows only if the pool refuses to start the VM unasked.
-			if (x.destroyed || x.untraceable || x.unrecorded) && !slices.ContainsFunc(s.vm.choices, span{r.start, successor.started}.has) {
+			hidden := x.destroyed || x.untraceable || x.unrecorded || successor.m.reverted && s.isUnrecognized(r.guest.m)
+			if hidden && !slices.ContainsFunc(s.vm.choices, span{r.start, successor.started}.has) {
 				continue
 			}
 			names := func(e *v1.Incident_Effect) bool {
@@ -449,6 +479,14 @@ func (s story) checkLosses() map[*reply]bool {
 		}
 	}
 	return lost
+}
+
+// isUnrecognized reports whether a to-do says that a machine leaves its copy of the VM closed, because the device has no identity.
+// Nothing has compared that copy with the other one then.
+func (s story) isUnrecognized(m *machine) bool {
+	return m.anonymous && slices.ContainsFunc(s.status(m).GetToDoItems(), func(item *v1.ToDo) bool {
+		return todo.Is(item, todo.DeviceUnrecognized) && item.Vm == s.vm.name && item.Member == m.name()
+	})
 }
 
 // wasRemoved reports whether a time does not lie in the life of one VM in the pool.
