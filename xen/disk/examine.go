@@ -27,46 +27,45 @@ func (c *Copy) ExamineBeforeWrites(examined model.Bitmap) model.Bitmap {
 	return examined
 }
 
-// examine must precede a change to some blocks or to their checksums, which the caller has not taken. It fails if one of them has to be saved, and cannot be.
+// examine must precede a change to some blocks, which the caller has not taken. It fails if one of them has to be saved, and cannot be.
 func (c *Copy) examine(s span) error {
 	for x, last := c.extentsOf(s); x <= last; x++ {
-		if !c.scrub.needsExamination(x) {
-			continue
+		found, err := c.examineExtent(x)
+		if len(found) > 0 {
+			c.noteUnreadable(c.blocksOf(x)) // so that the scrubber comes to the extent now
 		}
-		if err := c.examineExtent(x, s); err != nil {
+		changesOne := slices.ContainsFunc(found, func(v Version) bool { return s.has(v.At / sums.Block) })
+		if err != nil && (len(found) == 0 || changesOne) { // else the next write tries again
 			return err
 		}
 	}
 	return nil
 }
 
-func (c *Copy) examineExtent(x uint32, changing span) error {
+// examineExtent returns the blocks that it had to save, also if it could not.
+func (c *Copy) examineExtent(x uint32) (found []Version, err error) {
+	if !c.scrub.needsExamination(x) {
+		return nil, nil
+	}
 	one := span{int64(x), int64(x)}
 	c.examining.take(one)
 	defer c.examining.release(one)
 	sector, size := c.extent(x)
 	at := int64(sector) * Sector
-	if !c.scrub.needsExamination(x) || !c.saver.MayBeNewer(at) {
+	if !c.scrub.needsExamination(x) || !c.saver.MayBeNewer(at) || c.Unallocated(x) {
 		c.scrub.noteExamined(x)
-		return nil
+		return nil, nil
 	}
 	// Data without a checksum is suspect only where all data had one.
 	hasAllChecksums := c.scrub.isChecksummed(x)
 	contradicted, others, err := c.unvouched(at, size, func(Version) bool { return true }, func(int64) bool { return hasAllChecksums })
-	if err != nil {
-		return err
+	if found = slices.Concat(contradicted, others); len(found) > 0 {
+		err = c.saver.SaveUnvouched(contradicted, others)
 	}
-	if found := slices.Concat(contradicted, others); len(found) > 0 {
-		c.noteUnreadable(c.blocksOf(x)) // so that the scrubber comes to the extent now
-		if err := c.saver.SaveUnvouched(contradicted, others); err != nil {
-			if slices.ContainsFunc(found, func(v Version) bool { return changing.has(v.At / sums.Block) }) {
-				return err
-			}
-			return nil // the next write tries again
-		}
+	if err == nil {
+		c.scrub.noteExamined(x)
 	}
-	c.scrub.noteExamined(x)
-	return nil
+	return found, err
 }
 
 func (s *scrubProgress) needsExamination(x uint32) bool {

@@ -189,7 +189,7 @@ func (c *Copy) scrubRead(r *extentRead, err error, store bool) error {
 	}
 	complete := r.missing(c.maybeUnallocated) == nil
 	if !complete { // what follows would hide that the extent had all its checksums
-		if err := c.examine(r.blocks); err != nil {
+		if _, err := c.examineExtent(x); err != nil {
 			return err
 		}
 	}

@@ -32,6 +32,7 @@ func (n *Node) HasDiverged(id model.VMID) bool               { return n.Engine()
 func (n *Node) Judge(o *model.Command) (model.Code, string)  { return n.Engine().Judge(o) }
 func (n *Node) Leader() model.NodeID                         { return n.Engine().Leader() }
 func (n *Node) Moot(o *model.Command) bool                   { return n.Engine().Moot(o) }
+func (n *Node) CopyUnusable(id model.VMID) bool              { return n.Engine().CopyUnusable(id) }
 func (n *Node) Moving(vm model.VMID) model.Move              { return n.Engine().Moving(vm) }
 func (n *Node) Oldest(vm model.VMID) uint64                  { return n.Engine().Oldest(vm) }
 func (n *Node) OnlyCopyStale(id model.VMID) bool             { return n.Engine().OnlyCopyStale(id) }

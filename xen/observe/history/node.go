@@ -38,5 +38,7 @@ type Node interface {
 	Pairing(model.VMID) (blocked, unable bool)
 	HasDiverged(model.VMID) bool
 	OnlyCopyStale(model.VMID) bool
+	CopyUnusable(model.VMID) bool
+	IsProbe(model.VMID) bool
 	Rewound(model.VMID) (origin uint64, in model.Gen)
 }

@@ -61,7 +61,7 @@ func (r *Recorder) lookAtVMs(m *moment) {
 	}
 	for _, c := range n.Pool().VMs() {
 		// A qualification crashes its guest on purpose, and nobody depends on that.
-		if r.vms[c.VM] == nil && node.ProbeName.MatchString(n.VMName(c.VM)) {
+		if r.vms[c.VM] == nil && n.IsProbe(c.VM) {
 			continue
 		}
 		g := r.cfg.Guests.Find(c.VM)
@@ -185,6 +185,8 @@ func (r *Recorder) judgeIdle(m *moment, v *vm, c *pool.Config, g *guest.VM, e *t
 	case c.Off:
 	case n.OnlyCopyStale(c.VM):
 		e.Reason, e.Failure, v.stale = "its only copy may have lost writes", true, true
+	case c.InSync.Has(n.Self()) && n.CopyUnusable(c.VM) && m.now.Sub(v.idleSince) >= minWait:
+		e.Reason, e.Failure = "its copy could not be used", true
 	case n.Pool().Retired(pool.Part{Component: model.ComponentVM, VM: c.VM}):
 		e.Reason, e.Failure = "it had failed too often", true
 	case g != nil && g.BootFailure() != "" || m.now.Sub(v.idleSince) >= maxStart:

@@ -2,6 +2,7 @@ package campaign
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"os"
 	"path/filepath"
@@ -94,7 +95,7 @@ func (w *world) effectOfStoredBackup(op *operation) func() bool {
 			return false // it is another operation's
 		}
 		for x := range w.checkListedAsLost(path, &manifest) { // the backup has zeros there, and says so
-			s[x.disk][x.slot] = x
+			s[x.disk][x.slot] = cmp.Or(s[x.disk][x.slot], x)
 		}
 		w.checkInstant(path, s, op, manifest.Time)
 		w.storedBackups = append(w.storedBackups, path)

@@ -117,7 +117,7 @@
 //   - In a pool with far members, it may report a machine that never returns 20 s late.
 //   - It may call a VM up while such a port keeps its carrier and drops frames, if the VM's other home has no daemon to probe it.
 //   - It may report the copy on a drive that was replaced at any later time, because a VM that is off does not open it.
-//     It may report a failure again if the VM has not replied since the last fault, and still does not.
+//     It may report a copy again if its VM is switched on, has not replied since the last fault, and still does not.
 //   - It may leave out a VM that was removed, and that only one side of a split brain has. Where both sides serve a VM, the
 //     pauses between their replies are no outages.
 //   - It may miss replies in the last second of a daemon. An I/O error for a block that has rotted ends a wait, as a reply does.

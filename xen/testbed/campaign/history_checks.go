@@ -2,6 +2,7 @@ package campaign
 
 import (
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -79,14 +80,24 @@ func (w *world) beginsWithReplacedDrive(i *v1.Incident) bool {
 	return v != nil && m != nil && v.driveReplaced && v.current.host == m
 }
 
-// beginsWithLastingFault reports whether the first cause of an incident is about a VM for which staysDown holds.
+// beginsWithLastingFault reports whether the first cause of an incident is a copy of a VM for which staysDown holds.
 func (w *world) beginsWithLastingFault(i *v1.Incident) bool {
-	return len(i.Causes) > 0 && w.vms[i.Causes[0].Vm] != nil && w.staysDown(w.vms[i.Causes[0].Vm], i.Start.AsTime())
+	if len(i.Causes) == 0 || w.vms[i.Causes[0].Vm] == nil {
+		return false
+	}
+	return aboutCopy.MatchString(i.Causes[0].Text) && w.staysDown(w.vms[i.Causes[0].Vm], i.Start.AsTime())
 }
 
-// staysDown reports whether a VM has not replied from the last fault before some time until well after it. That fault may have left it
+// aboutCopy matches the causes and reasons that blame a copy.
+var aboutCopy = regexp.MustCompile(`^the (disk|copy) of |its (only )?copy `)
+
+// staysDown reports whether a VM is switched on, and has not replied from the last fault before some time until well after it. That fault may have left it
 // without a usable copy, which outlasts heal, and shows again with each attempt to start it.
 func (w *world) staysDown(v *vm, at time.Time) bool {
+	isOn := func(l *listing) bool { return !l.Off && l.overlaps(span{at, at.Add(precision)}) }
+	if !slices.ContainsFunc(v.listings, isOn) {
+		return false
+	}
 	for _, fault := range slices.Backward(w.faulty) {
 		if fault.start.Before(at) {
 			since := span{fault.start.Add(precision), at.Add(precision)}
@@ -223,8 +234,10 @@ func (s story) checkPeriods() {
 			}
 		case replies:
 			wrong = "it replied"
-		case p.State == v1.VMAvailability_Period_UNPLANNED && !s.mayFail(during.start) && !s.staysDown(s.vm, during.start):
-			wrong = "there was no fault"
+		case p.State == v1.VMAvailability_Period_UNPLANNED && !s.mayFail(during.start):
+			if !aboutCopy.MatchString(p.Reason) || !s.staysDown(s.vm, during.start) {
+				wrong = "there was no fault"
+			}
 		}
 		if wrong != "" {
 			s.refute("%s counts as %v %s (%s), but %s", s.vm.name, p.State, s.describe(during), p.Reason, wrong)
@@ -464,7 +477,7 @@ func (s story) checkLosses() map[*reply]bool {
 			}
 			lost[r] = true
 			// An image may have taken the write with it. That shows only if the pool refuses to start the VM unasked.
-			hidden := x.destroyed || x.untraceable || x.unrecorded || successor.m.reverted && s.isUnrecognized(r.guest.m)
+			hidden := x.destroyed || x.untraceable || x.unrecorded || s.isOnlyOnUnrecognizedDevice(r, successor.m)
 			if hidden && !slices.ContainsFunc(s.vm.choices, span{r.start, successor.started}.has) {
 				continue
 			}
@@ -481,10 +494,14 @@ func (s story) checkLosses() map[*reply]bool {
 	return lost
 }
 
-// isUnrecognized reports whether a to-do says that a machine leaves its copy of the VM closed, because the device has no identity.
-// Nothing has compared that copy with the other one then.
-func (s story) isUnrecognized(m *machine) bool {
-	return m.anonymous && slices.ContainsFunc(s.status(m).GetToDoItems(), func(item *v1.ToDo) bool {
+// isOnlyOnUnrecognizedDevice reports whether an image has taken the write of a reply from a machine, and a to-do says that the writer's
+// host leaves its copy closed, because the device has no identity. Nothing has compared the two copies then.
+func (s story) isOnlyOnUnrecognizedDevice(r *reply, restored *machine) bool {
+	m := r.guest.m
+	if !restored.reverted || m == restored || !m.anonymous || r.start.Before(restored.image.taken) {
+		return false
+	}
+	return slices.ContainsFunc(s.status(m).GetToDoItems(), func(item *v1.ToDo) bool {
 		return todo.Is(item, todo.DeviceUnrecognized) && item.Vm == s.vm.name && item.Member == m.name()
 	})
 }
