@@ -137,9 +137,14 @@ func (f *follower) addHiddenLoss(host model.NodeID, found time.Time) {
 	accounts := func(o *outage) bool {
 		return o.loss != nil && o.loss.some && o.start.Before(found.Add(nearly)) && (o.loss.until.IsZero() || !o.loss.until.Before(inSync))
 	}
-	boot := slices.IndexFunc(f.outages, func(o *outage) bool {
+	isCandidate := func(o *outage) bool {
 		return o.rebooted && o.end.After(inSync) && o.start.Before(found.Add(nearly)) && (!inSync.IsZero() || o.after.run.restored)
-	})
+	}
+	// A copy goes back only while its daemon is down, so a failover to a host that has run ever since is the least likely one.
+	boot := slices.IndexFunc(f.outages, func(o *outage) bool { return isCandidate(o) && o.after.run.began.After(inSync) })
+	if boot < 0 {
+		boot = slices.IndexFunc(f.outages, isCandidate)
+	}
 	if boot >= 0 && !slices.ContainsFunc(f.outages, accounts) {
 		o := f.outages[boot]
 		before := slices.DeleteFunc(slices.Clone(f.writers), func(s *service) bool { return !s.start.Before(o.after.start) })

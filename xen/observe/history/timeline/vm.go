@@ -148,6 +148,7 @@ type follower struct {
 	outage      *outage           // nil: there is none now
 	boot        *service          // the last one since it served; nil: there was none
 	logWentBack bool              // likewise
+	guestDied   bool              // likewise; see outlivedGuest
 }
 
 // service is a time in which one host has run a VM's guest in one configuration.
@@ -226,6 +227,7 @@ func (f *follower) take(c change) {
 		f.boot = here
 	}
 	if !vm.Serving {
+		f.guestDied = f.guestDied || f.outlivedGuest(c)
 		if vm.Off {
 			f.reason = ""
 		} else if !f.serves(c.at) { // the host that it has left may speak after the one that it went to
@@ -267,6 +269,17 @@ func (f *follower) repeatsGeneration(c change) bool {
 	}
 	elsewhere := f.services[len(f.services)-1].run.Member != c.run.Member
 	return c.vm.Gen < f.served || c.vm.Gen == f.served && elsewhere
+}
+
+// outlivedGuest reports whether an entry shows that the machine of the last guest has booted since, and that no twin has its state. The VM
+// can then only boot, even if another power cut takes the entry which says so.
+func (f *follower) outlivedGuest(c change) bool {
+	if len(f.services) == 0 || f.serves(c.at) {
+		return false
+	}
+	last := f.services[len(f.services)-1]
+	machineBooted := last.run.Member == c.run.Member && last.run.Boot != c.run.Boot
+	return machineBooted && c.vm.Primary == c.run.Member && c.vm.OneCopy && c.vm.Gen >= last.vm.Gen
 }
 
 // serves reports whether some host serves the VM at a time.
@@ -312,12 +325,12 @@ func (f *follower) endOutage(s *service) {
 		o.served = true
 	}
 	if o := f.outage; o != nil {
-		o.end, o.after, o.rebooted = s.start, s, f.boot != nil
+		o.end, o.after, o.rebooted = s.start, s, f.boot != nil || f.guestDied
 		if n := len(f.services); n > 0 && f.services[n-1].run.Member != s.run.Member {
 			o.resumedOn = s.run.Name
 		}
 	}
-	f.outage, f.boot, f.logWentBack, f.reason = nil, nil, false, ""
+	f.outage, f.boot, f.logWentBack, f.guestDied, f.reason = nil, nil, false, false, ""
 }
 
 // advance begins the period that follows from all that is known at a time.
