@@ -68,6 +68,15 @@ func (c *Copy) examineExtent(x uint32) (found []Version, err error) {
 	return found, err
 }
 
+// mayStoreMissing is false while new checksums would hide a block that cannot be saved. That must not cost the VM its resync.
+func (c *Copy) mayStoreMissing(r *extentRead) bool {
+	if r.missing(c.maybeUnallocated) == nil {
+		return true
+	}
+	_, err := c.examineExtent(r.extent)
+	return err == nil
+}
+
 func (s *scrubProgress) needsExamination(x uint32) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

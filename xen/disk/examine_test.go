@@ -102,6 +102,14 @@ func TestScrubDoesNotHideAWriteToFreeSpace(t *testing.T) {
 	}
 }
 
+func TestResyncDoesNotHideAnUnsavedWriteToFreeSpace(t *testing.T) {
+	r := newRestoredCopy(t)
+	r.full = errors.New("no room")
+	_, err := r.ReadExtent(0)
+	require.NoError(t, err)
+	require.ErrorIs(t, r.Write(2*blockSectors, filledBlock(9), false), r.full)
+}
+
 func TestOnlyAWriteToAnUnsavedBlockFails(t *testing.T) {
 	r := newRestoredCopy(t)
 	r.full = errors.New("no room")

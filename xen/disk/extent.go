@@ -37,11 +37,13 @@ func (c *Copy) ReadExtentSince(x uint32, state uint64) ([]byte, error) {
 	if !ok {
 		return r.data, err
 	}
-	if r.missing(c.maybeUnallocated) != nil {
-		_, _ = c.examineExtent(x) // what cannot be saved stays on both copies, and must not cost the VM its resync
+	if c.mayStoreMissing(r) {
+		if _, err := c.storeMissing(r); err != nil {
+			return r.data, err
+		}
 	}
-	if _, err := c.storeMissing(r); err != nil || bad == nil {
-		return r.data, err
+	if bad == nil {
+		return r.data, nil
 	}
 	wrong, err := c.share(bad, state)
 	return append(r.data, wrong...), err

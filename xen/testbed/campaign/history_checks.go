@@ -498,7 +498,7 @@ func (s story) checkLosses() map[*reply]bool {
 // host leaves its copy closed, because the device has no identity. Nothing has compared the two copies then.
 func (s story) isOnlyOnUnrecognizedDevice(r *reply, restored *machine) bool {
 	m := r.guest.m
-	if !restored.reverted || m == restored || !m.anonymous || r.start.Before(restored.image.taken) {
+	if !restored.reverted || m == restored || !m.anonymous || r.start.Before(restored.revertedTo) {
 		return false
 	}
 	return slices.ContainsFunc(s.status(m).GetToDoItems(), func(item *v1.ToDo) bool {

@@ -40,7 +40,7 @@ func (w *world) revert(m *machine, withCopies bool) error {
 	if m.image == nil {
 		return errors.New("there is no image")
 	}
-	m.reverted = true
+	m.reverted, m.revertedTo = true, m.image.taken
 	m.powerOff(unsynced["keep"])
 	m.forgetHistory()
 	for m.process != nil {

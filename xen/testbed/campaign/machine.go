@@ -61,6 +61,7 @@ type machine struct {
 	superseded   bool              // a machine that joined later has its number
 	isolated     bool              // all its links are cut
 	reverted     bool              // it was restored from an image since the last probe
+	revertedTo   time.Time         // when that image was taken
 	fencing      fencing
 
 	blockDevices, anonymous bool // its volumes stand for block devices, which may lack serial numbers
