@@ -68,6 +68,9 @@ func (c *Copy) examineExtent(x uint32) (found []Version, err error) {
 	return found, err
 }
 
+// SkipExamination is for an extent that is about to be replaced in full, by a caller that has saved the results of Unvouched.
+func (c *Copy) SkipExamination(x uint32) { c.scrub.noteExamined(x) }
+
 // mayStoreMissing is false while new checksums would hide a block that cannot be saved. That must not cost the VM its resync.
 func (c *Copy) mayStoreMissing(r *extentRead) bool {
 	if r.missing(c.maybeUnallocated) == nil {

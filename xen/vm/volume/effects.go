@@ -292,6 +292,9 @@ func (v *Volume) writeExtent(e *model.Effect) {
 		if err := v.saveUnvouched(&g, proof, c, int64(extent)*size, int(size), data.Bytes); err != nil {
 			return err
 		}
+		if !unsure && permit.Check() == nil {
+			c.SkipExamination(extent)
+		}
 		return overwriteExtent(permit, c, extent, data, unsure)
 	}
 	run, written := e.Run, uint32(0)
