@@ -292,7 +292,10 @@ func (v *Volume) writeExtent(e *model.Effect) {
 		if err := v.saveUnvouched(&g, proof, c, int64(extent)*size, int(size), data.Bytes); err != nil {
 			return err
 		}
-		if !unsure && permit.Check() == nil {
+		// A repair saves less than a resync, and a list of bad blocks behind the data leaves those as they are.
+		isResync := proof != nil && proof.Copy != nil && !proof.InSync
+		isWhole := !unsure && int64(len(data.Bytes)) <= min(size, c.Head().Size-int64(extent)*size)
+		if isResync && isWhole && permit.Check() == nil {
 			c.SkipExamination(extent)
 		}
 		return overwriteExtent(permit, c, extent, data, unsure)
